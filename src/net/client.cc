@@ -76,6 +76,8 @@ class TcpChannel final : public Channel {
     return connection_ && connection_->is_connected() && connection_->accepts_calls();
   }
 
+  [[nodiscard]] Instant advanced_at() const override { return connection_ ? connection_->advanced_at() : Instant{}; }
+
  private:
   [[nodiscard]] bool is_full() const { return connection_ && connection_->calls() >= kCallsMax; }
 

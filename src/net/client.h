@@ -62,6 +62,9 @@ class Channel {
   // Sets the header kClusterHeader for all later calls. An empty value removes it.
   virtual void set_cluster(std::string name) = 0;
   [[nodiscard]] virtual bool is_connected() const = 0;
+  // Returns when a piece of a still incomplete message last arrived. All answers wait behind a large one, so this tells
+  // a slow link from a silent server.
+  [[nodiscard]] virtual Instant advanced_at() const = 0;
 };
 
 }  // namespace conclave::net

@@ -541,8 +541,10 @@ class Driver {
 
   std::expected<void, Error> enqueue(const std::string& queue, const json& command) {
     static constexpr std::array kResults = {"ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE"};
-    return transform(client_.enqueue(queue, {{.name = command.at("task"), .value = command.value("value", "")}},
-                                     {.if_absent = command.value("if_absent", false)}),
+    std::vector<NewTask> batch(command.value("together", size_t{1}),
+                               {.name = command.at("task"), .value = command.value("value", "")});
+    for (size_t i = 1; i < batch.size(); ++i) batch[i].name += std::to_string(i);
+    return transform(client_.enqueue(queue, std::move(batch), {.if_absent = command.value("if_absent", false)}),
                      [&](const std::vector<Enqueued>& tasks) {
                        tell("enqueued", queue, {{"result", kResults.at(std::to_underlying(tasks.front().result))}});
                      });

@@ -30,6 +30,7 @@ template <class Entry, class Page, class Request, class EntriesOf, class Continu
 Outcome<ListResult<Entry>> read_pages(Endpoints& cluster, std::string_view path, Request request, const Query& query,
                                       EntriesOf entries_of, ContinueAfter continue_after) {
   ListResult<Entry> found;
+  const auto history = cluster.keep_to_one_history();
   while (true) {
     ASSIGN_OR_RETURN(const Page page, cluster.read<Page>(path, request));
     if constexpr (requires { page.partial(); }) found.is_partial = found.is_partial || page.partial();

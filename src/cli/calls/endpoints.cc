@@ -116,11 +116,18 @@ Answer Endpoints::get_at(size_t endpoint, std::string_view path) {
   });
 }
 
+std::shared_ptr<client::History> Endpoints::keep_to_one_history() {
+  auto history = std::make_shared<client::History>();
+  history_ = history;
+  return history;
+}
+
 Answer Endpoints::call(std::string_view path, std::string_view request, RetryPolicy retry_policy, Duration timeout) {
+  const auto history = retry_policy == RetryPolicy::kIdempotent ? history_.lock() : nullptr;
   auto answer = io_->post_and_wait<Answer>([=](client::Io& io, client::Promise<Answer> promise) {
     io.calls().call_fail_fast(
         path, std::string(request), retry_policy, timeout,
-        [promise = std::move(promise)](Answer got) mutable { promise.set_value(std::move(got)); });
+        [promise = std::move(promise)](Answer got) mutable { promise.set_value(std::move(got)); }, history);
   });
   return std::move(*answer);
 }
@@ -235,6 +242,7 @@ Failure Endpoints::explain_status(const Answer& answer) const {
   if (client::do_clusters_differ(answer.status)) {
     return {kUnavailable, client::clusters_differ_error(answer.status).message, ""};
   }
+  if (reason == reason::kPlaceUnknown) return {kUnavailable, text, "Run the command again."};
   if (reason == reason::kWrongCluster) {
     return {kUnavailable, text, "Check CONCLAVE_CLUSTER_ID and the endpoints. A restored cluster has a new id."};
   }

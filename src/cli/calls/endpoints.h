@@ -68,6 +68,10 @@ class Endpoints {
   // Lets a command that runs until it is stopped learn the members' addresses, unless CONCLAVE_LEARN_ADDRESSES is off.
   void follow_cluster();
 
+  // While the result lives, the reads of call() are all answered by one cluster. If that is restored or built anew,
+  // they fail with PLACE_UNKNOWN.
+  [[nodiscard]] std::shared_ptr<client::History> keep_to_one_history();
+
   // Blocks for at most `timeout`, including all retries.
   [[nodiscard]] Answer call(std::string_view path, std::string_view request, RetryPolicy retry_policy,
                             Duration timeout);
@@ -125,6 +129,7 @@ class Endpoints {
   env::PosixClock clock_;
   std::shared_ptr<client::Io> io_;  // null after a move
   std::optional<Failure> view_access_failure_;
+  std::weak_ptr<client::History> history_;
 };
 
 }  // namespace conclave::cli

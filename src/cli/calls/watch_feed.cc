@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "client/core/limits.h"
 #include "client/transport/watch_stream.h"
 #include "net/grpc/status_reason.h"
 
@@ -35,24 +36,38 @@ WatchFeed::~WatchFeed() {
 
 void WatchFeed::open() {
   client::ClusterChoice& choice = endpoints_.calls().cluster_choice();
-  if (choice.is_made()) return open_stream();
   call_.reset();
+  if (choice.is_made()) return identify();
   choice.make(kNever, [this, &choice, alive = std::weak_ptr(alive_)](const net::GrpcStatus& status) {
     if (alive.expired()) return;
     endpoint_index_ = choice.with_quorum(endpoint_index_);
-    if (status.ok()) return open_stream();
+    if (status.ok()) return identify();
     if (!std::exchange(has_ended_, true)) callbacks_.on_failed(endpoints_.failure_from_status({.status = status}));
   });
 }
 
-void WatchFeed::open_stream() {
+void WatchFeed::identify() {
   has_served_ = false;
+  endpoints_.calls().history_check().identify(
+      endpoint_index_, client::limits::kAttemptTimeoutMax,
+      [this, alive = std::weak_ptr(alive_)](const net::GrpcStatus& status, const std::optional<ClusterName>& found) {
+        if (alive.expired()) return;
+        if (!status.ok()) return on_finished(status);
+        const net::GrpcStatus entered = client::HistoryCheck::enter(history_, found);
+        if (entered.ok()) return open_stream();
+        has_ended_ = true;
+        callbacks_.on_failed({kNegativeResult, entered.message, "Read the keys again.", entered.reason});
+      });
+}
+
+void WatchFeed::open_stream() {
   used_untrimmed_password_ = endpoints_.calls().uses_untrimmed_password();
-  call_ = endpoints_.calls()
-              .channel(endpoint_index_)
-              .open("/etcdserverpb.Watch/Watch",
-                    {.on_message = [this](ByteView message) { on_message(message); },
-                     .on_finished = [this](const net::GrpcStatus& status) { on_finished(status); }});
+  net::Channel& channel = endpoints_.calls().channel(endpoint_index_);
+  endpoints_.calls().history_check().within(history_, endpoint_index_, channel, [&] {
+    call_ = channel.open("/etcdserverpb.Watch/Watch",
+                         {.on_message = [this](ByteView message) { on_message(message); },
+                          .on_finished = [this](const net::GrpcStatus& status) { on_finished(status); }});
+  });
   etcdserverpb::WatchRequest request;
   *request.mutable_create_request() = request_;
   call_->send(request.SerializeAsString());
@@ -119,7 +134,7 @@ void WatchFeed::on_message(ByteView message) {
     if (response.watch_id() == -1) return failed(kUsage, response.cancel_reason());
     return reopen_later();
   }
-  has_served_ = true;
+  has_served_ = history_.has_begun = true;
   if (endpoints_.loop().now() >= probation_ends_at_) endpoints_.calls().on_success(endpoint_index_);
   // Progress never overtakes an event.
   if (!response.created() && response.events_size() == 0 && request_.start_revision() != 0) {

@@ -14,7 +14,8 @@ namespace conclave::cli {
 struct WatchFeedCallbacks {
   // Receives the events of one response. It must not destroy the feed.
   std::function<void(const etcdserverpb::WatchResponse& response)> on_events;
-  // Called once if the watch fails permanently, by compaction or a refusal. Unreachable servers are retried instead.
+  // Called once if the watch fails permanently, by compaction, a refusal or another history. Unreachable servers are
+  // retried instead.
   std::function<void(const Failure& failure)> on_failed;
 };
 
@@ -28,6 +29,7 @@ class WatchFeed {
 
  private:
   void open();
+  void identify();
   void open_stream();
   void on_message(ByteView message);
   void on_finished(const net::GrpcStatus& status);
@@ -38,6 +40,7 @@ class WatchFeed {
   etcdserverpb::WatchCreateRequest request_;  // Its start revision advances as events arrive.
   WatchFeedCallbacks callbacks_;
   size_t endpoint_index_;
+  client::History history_;
   std::unique_ptr<net::ClientCall> call_;
   net::TimerId reopen_timer_ = 0;
   net::TimerId progress_timer_ = 0;

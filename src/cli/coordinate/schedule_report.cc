@@ -129,6 +129,7 @@ Outcome<Listing> query_schedules(Endpoints& cluster, const Query& query) {
   Section section{.name = "schedules"};
   v1::ListSchedules request;
   request.set_prefix(query.prefix);
+  const auto history = cluster.keep_to_one_history();
   do {
     const int64_t room = query.limit == 0 ? kSchedulesPerPage : query.limit - std::ssize(section.rows);
     request.set_count(static_cast<uint32_t>(std::min(room, kSchedulesPerPage)));

@@ -139,7 +139,7 @@ class HistoryReader {
       if (is_behind && !is_failing) print_progress("the server cannot confirm that it is up to date; waiting");
       if (page) {
         print_lines(*page);
-      } else if (!has_answered || page.error().code == kPermission) {
+      } else if (!has_answered || page.error().code == kPermission || page.error().reason == reason::kPlaceUnknown) {
         return std::unexpected(page.error());
       } else if (!is_failing) {
         print_progress(page.error().message + "; retrying");
@@ -217,6 +217,8 @@ class HistoryReader {
 
   const HistoryArguments& arguments_;
   Endpoints& cluster_;
+  // A cursor means nothing to another cluster.
+  const std::shared_ptr<client::History> history_ = cluster_.keep_to_one_history();
   v1::TimelineQuery query_;
   std::vector<v1::TimelineGap> gaps_;
   std::set<std::string> printed_gaps_;

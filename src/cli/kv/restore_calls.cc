@@ -84,6 +84,7 @@ Outcome<> RestoreCalls::for_each_key(const std::string& prefix,
   request.set_key(prefix.empty() ? std::string(1, '\0') : prefix);
   request.set_range_end(end_of_prefix(prefix));
   request.set_limit(kFirstRestorePageKeys);
+  const auto history = endpoints_.keep_to_one_history();
   while (true) {
     // A page of large values that follows small ones can exceed the size or the time of a call.
     Answer answer =

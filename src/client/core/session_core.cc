@@ -159,6 +159,8 @@ void SessionCore::Impl::on_keep_alive_result(Instant now, Instant sent, KeepAliv
   switch (kept) {
     case KeepAliveResult::kRenewed:
       extend_deadline(now, sent);
+      // Only expiry can free that claim. Closing would hand the others on before their work has stopped.
+      if (operations_.is_release_stuck(now, options_.ttl)) expire(reason::kJeopardy);
       return;
     case KeepAliveResult::kGone:
       // The server may only have proposed the expiry to Raft so far. The claims remain until it is applied.
@@ -227,6 +229,7 @@ void SessionCore::Impl::on_response(Instant now, const v1::SessionResponse& resp
       on_ended(response.ended());
       return;
     case ResponseKind::kItems:
+      if (!response.items().whole()) operations_.on_new_assignments();
       outbox_.events.emplace_back(ItemsUpdated{.items = response.items()});
       return;
     case ResponseKind::kLeadership:

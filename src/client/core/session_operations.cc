@@ -408,6 +408,7 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
   if (is_transient(reason)) {
     // This attempt had no effect, but an earlier attempt may still be in flight.
     operation.in_doubt = operation.request.again();
+    if (overtaken_.operation == id) overtaken_ = {};
     operation.refusal_reason = reason;
     operation.refusal_message = error.message();
     retry_later(now, id);
@@ -730,12 +731,23 @@ void SessionOperations::time_out(Instant now, OperationId id) {
     REACHED(client_acquire_timed_out);
     begin_cancel(now, id, Outcome::kNotApplied, std::move(reason));
   } else {
-    operation.deadline = kNever;
-    report_outcome(operation, {.operation = id,
-                               .outcome = Outcome::kUnknown,
-                               .reason = reason::kUnknownOutcome,
-                               .message = "the request may or may not take effect: " + message});
+    // Its number would soon hold up the whole session, and with it every release.
+    finish_operation(now, id, Outcome::kUnknown, reason::kUnknownOutcome,
+                     "the request may or may not take effect: " + message);
   }
+}
+
+OperationId SessionOperations::oldest_giving_back() const {
+  for (const uint64_t sequence : unanswered_sequences_) {
+    if (const OperationId id = operation_by_sequence_.at(sequence); gives_back(operations_.at(id).request)) return id;
+  }
+  return giving_back_.empty() ? 0 : giving_back_.front();
+}
+
+bool SessionOperations::is_release_stuck(Instant now, Duration ttl) {
+  const OperationId oldest = oldest_giving_back();
+  if (oldest != overtaken_.operation) overtaken_ = {.operation = oldest, .since = now};
+  return oldest != 0 && ++overtaken_.renewals >= limits::kStuckReleaseRenewals && now >= overtaken_.since + ttl;
 }
 
 void SessionOperations::tick(Instant now) {

@@ -29,7 +29,7 @@ class SessionOperations {
   SessionOperations(const SessionStatus& session, SessionOutbox& outbox) : session_status_(session), outbox_(outbox) {}
 
   // Starts an operation that does not acquire a claim. If its outcome is unknown at `deadline`, it is reported as that
-  // and continues in the background.
+  // and is never sent again.
   OperationId submit(Instant now, v1::SessionRequest request, std::vector<std::string> names = {},
                      Instant deadline = kNever);
   // Starts an acquire or a campaign, which is cancelled at `deadline`.
@@ -54,6 +54,11 @@ class SessionOperations {
   [[nodiscard]] bool on_error(Instant now, uint64_t sequence, const v1::Error& error);
   // Ends all operations because the session has ended. `confirmed` means that a server has applied the expiry.
   void end_all(const std::string& why, bool confirmed);
+
+  // Notes a renewal, and returns whether renewals have overtaken one unanswered release for a whole TTL.
+  [[nodiscard]] bool is_release_stuck(Instant now, Duration ttl);
+  // Answers wait behind new assignments, which can be large.
+  void on_new_assignments() { overtaken_ = {}; }
 
   void flush(Instant now);
   void tick(Instant now);
@@ -97,6 +102,13 @@ class SessionOperations {
     std::vector<v1::EnqueueResult> enqueue_results;
   };
 
+  struct Overtaken {
+    OperationId operation = 0;
+    Instant since{};
+    uint32_t renewals = 0;
+  };
+
+  [[nodiscard]] OperationId oldest_giving_back() const;
   OperationId add(Instant now, Operation operation);
   [[nodiscard]] bool are_names_unreserved(const Operation& operation, OperationId self) const;
   [[nodiscard]] bool is_taken(const std::string& name) const;
@@ -145,6 +157,7 @@ class SessionOperations {
   // These have given up their numbers, and are ordered by the time of their retry.
   std::map<std::pair<Instant, uint64_t>, OperationId> refused_;
   uint64_t last_refusal_number_ = 0;
+  Overtaken overtaken_;
   std::set<std::string> listed_memberships_;  // the memberships that the last attach request listed
 };
 

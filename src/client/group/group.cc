@@ -64,9 +64,9 @@ std::expected<GroupView, Error> Client::view_group(const std::string& group) {
   v1::ViewGroup request;
   request.set_group(group);
   request.set_count(kPageSize);
+  const auto history = std::make_shared<History>();
   while (true) {
-    const auto page =
-        call_unary<v1::GroupView>(*io_, "/conclave.v1.Groups/View", request, UnaryCaller::RetryPolicy::kIdempotent);
+    const auto page = read_within<v1::GroupView>(history, *io_, "/conclave.v1.Groups/View", request);
     if (!page) return std::unexpected(page.error());
     view.number = page->number();
     view.values_hidden = view.values_hidden || page->values_hidden();

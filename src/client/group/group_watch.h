@@ -27,6 +27,7 @@ class GroupWatch::State final : public WatchStream {
  private:
   std::string first_request() override;
   void on_response(ByteView message) override;
+  void on_other_history(const std::string&) override { view_number_ = 0; }
   void on_error(const Error& error) override;
 
   const std::string group_;

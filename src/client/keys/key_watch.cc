@@ -19,8 +19,8 @@ constexpr std::string_view kKeyWatchPath = "/etcdserverpb.Watch/Watch";
 // A quiet key has no changes that would advance the revision. Without progress, the watch could not resume once that
 // revision is compacted, although it has missed nothing.
 constexpr Duration kProgressRequestInterval = std::chrono::seconds(1);
-// A server is left after this many intervals without a response. A large response may be the cause, so the number
-// doubles until the watch gets further.
+// A server is left after this many intervals without a byte. A long search of the history may be the cause, so the
+// number doubles until the watch gets further.
 constexpr int kSilentIntervalsMin = 4;
 constexpr int kSilentIntervalsMax = 128;
 
@@ -63,12 +63,12 @@ class KeyWatch::State final : public WatchStream {
       return std::unexpected(
           Error{ErrorKind::kRejected, reason::kInvalidRequest, "a watch needs a key, and no negative revision"});
     }
-    const auto now = call_unary<ranges::RangeResponse>(*io, kKeyRangePath, revision_request(key),
-                                                       UnaryCaller::RetryPolicy::kIdempotent);
+    const auto history = std::make_shared<History>();
+    const auto now = read_within<ranges::RangeResponse>(history, *io, kKeyRangePath, revision_request(key));
     if (!now) return std::unexpected(now.error());
     if (options.after > now->header().revision()) return std::unexpected(history_lost(options.after, kBehindRevision));
-    const auto state = std::make_shared<State>(io, std::move(key), std::move(range_end), now->header(), std::move(told),
-                                               std::move(options));
+    const auto state = std::make_shared<State>(io, std::move(key), std::move(range_end), now->header(), *history,
+                                               std::move(told), std::move(options));
     KeyWatch watch(state);
     const auto established =
         io->post_and_wait<void>([state](Io&, Promise<void> promise) { state->establish(std::move(promise)); });
@@ -77,8 +77,8 @@ class KeyWatch::State final : public WatchStream {
   }
 
   State(std::shared_ptr<Io> io, std::string key, std::string range_end, const ranges::ResponseHeader& now,
-        ChangeCallback told, WatchKeysOptions options)
-      : WatchStream(std::move(io), kKeyWatchPath, Listener::kApplication),
+        const History& history, ChangeCallback told, WatchKeysOptions options)
+      : WatchStream(std::move(io), kKeyWatchPath, Listener::kApplication, history),
         key_(std::move(key)),
         range_end_(std::move(range_end)),
         cluster_id_(now.cluster_id()),
@@ -115,6 +115,7 @@ class KeyWatch::State final : public WatchStream {
                        (last_failure().message.empty() ? "no answer" : last_failure().message)});
     }
     if (!is_streaming()) return;
+    if (advanced_at() + kProgressRequestInterval > io().loop().now()) silent_intervals_ = 0;
     if (++silent_intervals_ > silent_intervals_max_) {
       silent_intervals_max_ = std::min(2 * silent_intervals_max_, kSilentIntervalsMax);
       return on_finished(
@@ -174,6 +175,8 @@ class KeyWatch::State final : public WatchStream {
                         if (now.header().revision() < seen) fail(history_lost(seen, kBehindRevision));
                       });
   }
+
+  void on_other_history(const std::string& why) override { fail(history_lost(revision_, why)); }
 
   void on_error(const Error& error) override {
     io().loop().cancel(std::exchange(timer_, 0));

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "client/core/limits.h"
 #include "client/transport/unary.h"
 #include "conclave/client/etcd_ranges.pb.h"
 #include "conclave/kv.h"
@@ -11,11 +12,8 @@
 namespace conclave::client {
 namespace {
 
-// Pages start with few keys, and grow towards this size.
-constexpr int64_t kPrefixPageBytes = int64_t{2} << 20;
+// This is fewer than in JSON, where a server refuses a page that is much too large.
 constexpr int64_t kFirstPrefixPageKeys = 16;
-constexpr int64_t kPrefixPageKeysMax = 1024;
-constexpr int kPrefixReadAttempts = 3;
 
 Error outdated_listing() {
   return {ErrorKind::kRejected, reason::kCompacted,
@@ -29,14 +27,21 @@ std::expected<KeyListing, Error> read_pages(Io& io, const std::string& prefix) {
   request.set_limit(kFirstPrefixPageKeys);
   KeyListing listing;
   uint64_t cluster = 0;
-  int64_t keys_max = kPrefixPageKeysMax;
+  int64_t keys_max = limits::kPageKeysMax;
+  const auto history = std::make_shared<History>();
   while (true) {
-    auto page = call_unary<ranges::RangeResponse>(io, kKeyRangePath, request, UnaryCaller::RetryPolicy::kIdempotent);
+    const auto asked_at = std::chrono::steady_clock::now();
+    auto page = read_within<ranges::RangeResponse>(history, io, kKeyRangePath, request);
     if (!page && page.error().reason == net::reason_of_code(net::grpc_code::kOutOfRange))
       return std::unexpected(outdated_listing());
+    if (!page && page.error().reason == reason::kPlaceUnknown) return std::unexpected(outdated_listing());
+    if (!page && page.error().reason == reason::kTimedOut && request.limit() > 1) {
+      request.set_limit(std::max<int64_t>(request.limit() / 8, 1));
+      continue;
+    }
     if (!page && request.limit() <= kFirstPrefixPageKeys) return std::unexpected(page.error());
     if (!page) {
-      // Large values after many small ones may have made the page too large or too slow.
+      // Large values after many small ones may have made the page too large.
       keys_max = std::max(kFirstPrefixPageKeys, request.limit() / 4);
       request.set_limit(kFirstPrefixPageKeys);
       continue;
@@ -56,8 +61,11 @@ std::expected<KeyListing, Error> read_pages(Io& io, const std::string& prefix) {
     if (!page->more() || page->kvs().empty()) return listing;
     request.set_key(listing.keys.back().key + '\0');
     request.set_revision(listing.revision);
-    request.set_limit(
-        std::clamp<int64_t>(page->kvs_size() * kPrefixPageBytes / bytes, 1, std::min(keys_max, 4 * request.limit())));
+    // The next page should take no more than a third of the timeout.
+    const std::chrono::duration<double> took = std::chrono::steady_clock::now() - asked_at;
+    const double growth =
+        std::min({4.0, limits::kPageBytes / static_cast<double>(bytes), io.request_timeout() / 3 / took});
+    request.set_limit(std::clamp<int64_t>(static_cast<int64_t>(page->kvs_size() * growth), 1, keys_max));
   }
 }
 
@@ -76,9 +84,9 @@ std::string end_of_prefix(std::string_view prefix) {
 }
 
 std::expected<KeyListing, Error> Kv::get_prefix(const std::string& prefix) {
-  for (int attempt = 1;; ++attempt) {
+  for (uint32_t attempt = 1;; ++attempt) {
     auto listing = read_pages(*io_, prefix);
-    if (listing || listing.error().reason != reason::kCompacted || attempt == kPrefixReadAttempts) return listing;
+    if (listing || listing.error().reason != reason::kCompacted || attempt == limits::kPrefixReadsMax) return listing;
   }
 }
 

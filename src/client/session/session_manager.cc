@@ -54,8 +54,9 @@ struct SessionManager::ManagedSession {
     on_release_wanted = options.on_release_wanted;
   }
 
-  const int64_t id;       // the local id, which never changes
-  int64_t server_id = 0;  // the id that servers know
+  const int64_t id;          // the local id, which never changes
+  int64_t server_id = 0;     // the id that servers know
+  uint64_t incarnation = 1;  // the last one that was sent
   const Duration ttl;
   SessionCore core;
   const std::shared_ptr<SessionView> view;
@@ -317,7 +318,10 @@ void SessionManager::send_requests(ManagedSession& managed) {
     if (!std::exchange(managed.is_backlogged, true)) backlogged_sessions_.push_back(managed.id);
     return;
   }
-  for (const v1::SessionRequest& request : managed.core.take_requests()) stream_.send(request);
+  for (const v1::SessionRequest& request : managed.core.take_requests()) {
+    if (request.has_attach()) managed.incarnation = request.attach().incarnation();
+    stream_.send(request);
+  }
 }
 
 void SessionManager::update_session_view(ManagedSession& managed) {
@@ -477,6 +481,16 @@ void SessionManager::on_keep_alive_result(Instant now, int64_t session, Instant 
   if (managed == nullptr) return;
   managed->core.on_keep_alive_result(now, sent, kept);
   process_output(*managed);
+}
+
+v1::SessionIdentity SessionManager::identity_of(int64_t session) {
+  v1::SessionIdentity identity;
+  const ManagedSession* const managed = find_by_server_id(session);
+  if (managed == nullptr || !managed->core.wants_stream()) return identity;
+  identity.set_session(session);
+  identity.set_secret(managed->core.options().secret);
+  identity.set_incarnation(managed->incarnation);
+  return identity;
 }
 
 void SessionManager::send_keep_alives(Instant now) {

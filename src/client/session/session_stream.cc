@@ -5,6 +5,8 @@
 #include <utility>
 
 #include <fmt/format.h>
+#include "client/core/limits.h"
+#include "client/session/side_calls.h"
 
 namespace conclave::client {
 namespace {
@@ -12,8 +14,6 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
-// The response timeout grows with the TTL. This cap ensures that a dead server is still noticed quickly.
-constexpr Duration kResponseTimeoutMax = 5s;
 // The minimum response timeout allows for an intercontinental round trip. A shorter one would abandon healthy servers.
 constexpr Duration kResponseTimeoutMin = 200ms;
 // A login gets at least this long however short the TTL is, because checking a password is slow on purpose.
@@ -31,6 +31,8 @@ constexpr Duration kBackoffMax = 1s;
 constexpr size_t kQueuedBytesMax = size_t{4} << 20;
 // A safety limit on unanswered keep-alives. The stream normally times out long before it is reached.
 constexpr size_t kUnansweredKeepAlivesMax = 1024;
+// Beside the stream each session needs a call of its own, and thousands would only add to the delay.
+constexpr size_t kRenewalsBesideMax = 256;
 
 }  // namespace
 
@@ -40,7 +42,7 @@ SessionStream::SessionStream(net::Loop& loop, UnaryCaller& calls, uint64_t seed,
       servers_(calls.servers()),
       events_(events),
       random_(seed),
-      response_timeout_(kResponseTimeoutMax),
+      response_timeout_(limits::kAttemptTimeoutMax),
       endpoint_index_(static_cast<size_t>(random_.below(servers_.given().size()))) {}
 
 SessionStream::~SessionStream() = default;
@@ -50,7 +52,7 @@ void SessionStream::set_needed(bool wanted) {
 }
 
 void SessionStream::set_response_timeout(Duration response_timeout) {
-  response_timeout_ = std::clamp(response_timeout, kResponseTimeoutMin, kResponseTimeoutMax);
+  response_timeout_ = std::clamp<Duration>(response_timeout, kResponseTimeoutMin, limits::kAttemptTimeoutMax);
 }
 
 bool SessionStream::is_congested() const {
@@ -59,8 +61,66 @@ bool SessionStream::is_congested() const {
 
 void SessionStream::send(const v1::SessionRequest& request) {
   if (!call_) return;
-  call_->send(request.SerializeAsString());
   unanswered_since_ = std::min(unanswered_since_, loop_.now());
+  if (request.has_close()) side_calls_->cancel_enqueue(request.session());
+  if (!SideCalls::is_large_enqueue(request)) return call_->send(request.SerializeAsString());
+  side_calls_->enqueue(events_.identity_of(request.session()), request,
+                       std::bind_front(&SessionStream::on_enqueued, this));
+}
+
+void SessionStream::on_enqueued(const v1::SessionRequest& request, const net::GrpcStatus& status, ByteView answer) {
+  if (is_broken_) return;
+  v1::SessionResponse response;
+  response.set_session(request.session());
+  response.set_sequence(request.sequence());
+  if (status.ok() && response.mutable_enqueued()->ParseFromString(std::string(answer)))
+    return events_.on_response(loop_.now(), response);
+  // A stream outlives its token, but a call needs a valid one.
+  const bool needs_login = !auth_token_.empty() && is_unauthenticated(status);
+  const std::string prefix = status.reason + ": ";
+  const bool is_refusal = status.message.starts_with(prefix) && (status.code != net::grpc_code::kUnavailable ||
+                                                                 conclave::reason::is_transient(status.reason));
+  if (needs_login) {
+    unary_caller_.forget_token(auth_token_);
+  } else if (is_refusal) {
+    response.mutable_error()->set_code(status.code);
+    response.mutable_error()->set_reason(status.reason);
+    response.mutable_error()->set_message(status.message.substr(prefix.size()));
+    return events_.on_response(loop_.now(), response);
+  } else if (status.code == net::grpc_code::kUnimplemented || status.code == net::grpc_code::kInvalidArgument ||
+             status.code == net::grpc_code::kResourceExhausted || is_access_refusal(status)) {
+    // It has not reached the session. A proxy may allow only the stream, and the stream gives a server's own reasons.
+    return call_->send(request.SerializeAsString());
+  }
+  is_broken_ = true;
+  set_last_failure(fmt::format("{}: {}", server_name(), status.message), status);
+}
+
+Instant SessionStream::heard_at() const {
+  return std::max(last_response_at_, channel_->advanced_at());
+}
+
+// A keep-alive that is late although the stream advances waits behind other messages.
+Instant SessionStream::renew_beside_at() const {
+  if (pending_keep_alives_.empty() || last_response_at_ == kNever) return kNever;
+  const Instant asked_at = std::max(pending_keep_alives_.front().sent, asked_beside_at_);
+  return heard_at() > asked_at ? asked_at + response_timeout_ / 3 : kNever;
+}
+
+void SessionStream::renew_beside(Instant now) {
+  asked_beside_at_ = now;
+  std::unordered_set<int64_t> asked;
+  for (const SentKeepAlive& pending : pending_keep_alives_) {
+    for (const int64_t session : pending.sessions) {
+      if (asked.size() == kRenewalsBesideMax) return;
+      const v1::SessionIdentity identity = events_.identity_of(session);
+      if (identity.session() == 0 || !asked.insert(session).second) continue;
+      side_calls_->renew(identity, response_timeout_, [this, session, now] {
+        renewed_beside_at_ = loop_.now();
+        events_.on_keep_alive_result(loop_.now(), session, now, SessionCore::KeepAliveResult::kRenewed);
+      });
+    }
+  }
 }
 
 void SessionStream::keep_alive(Instant now, std::vector<int64_t> sessions) {
@@ -76,13 +136,15 @@ void SessionStream::keep_alive(Instant now, std::vector<int64_t> sessions) {
 Instant SessionStream::probe_at() const {
   if (!call_ || last_response_at_ == kNever || !pending_keep_alives_.empty()) return kNever;
   // An operation may rightly wait, so only a keep-alive can show that the server is silent.
-  if (unanswered_since_ != kNever && servers_.given().size() > 1) return unanswered_since_ + kSilenceMin;
+  if (unanswered_since_ != kNever && servers_.given().size() > 1) return unanswered_since_ + limits::kSuspectAfter;
   return std::max(last_response_at_, idle_since_) + kProbeInterval;
 }
 
 Instant SessionStream::silent_since() const {
   if (last_response_at_ == kNever) return opened_at_;
-  return pending_keep_alives_.empty() ? kNever : pending_keep_alives_.front().sent;
+  if (pending_keep_alives_.empty()) return kNever;
+  // A server is kept for as long as its stream advances and it renews sessions.
+  return std::max(pending_keep_alives_.front().sent, std::min(heard_at(), renewed_beside_at_));
 }
 
 Duration SessionStream::patience() const {
@@ -91,16 +153,16 @@ Duration SessionStream::patience() const {
 }
 
 Instant SessionStream::failover_deadline() const {
-  const Instant since = std::min(unrenewed_since_, silent_since());
+  const Instant since = std::min({unrenewed_since_, silent_since(), side_calls_->uploaded_by()});
   return since == kNever ? kNever : since + patience();
 }
 
 Instant SessionStream::next_deadline() const {
   if (!is_needed_) return call_ ? Instant{} : kNever;
   if (!call_) return next_connect_at_;
-  if (is_broken_) return Instant{};
-  return std::min(failover_deadline(),
-                  unary_caller_.silent_leader_check().next_check_at(endpoint_index_, silent_since()));
+  if (is_broken_ || side_calls_->has_results()) return Instant{};
+  return std::min({failover_deadline(), renew_beside_at(),
+                   unary_caller_.silent_leader_check().next_check_at(endpoint_index_, silent_since())});
 }
 
 void SessionStream::tick(Instant now) {
@@ -108,7 +170,9 @@ void SessionStream::tick(Instant now) {
     if (call_) disconnect(now);
     return;
   }
+  if (call_) side_calls_->tick();
   if (call_ && is_broken_) disconnect(now);
+  if (call_ && now >= renew_beside_at()) renew_beside(now);
   if (call_ && now >= failover_deadline()) {
     set_last_failure(fmt::format("{}: {} for {} ms", server_name(),
                                  unrenewed_since_ == kNever ? "no answer" : "no session was renewed",
@@ -200,8 +264,13 @@ void SessionStream::connect(Instant now) {
   is_hurried_ = endpoint_index_ < given && consecutive_failures_ > 0 && consecutive_failures_ <= given + 1 &&
                 !servers_.learned().empty();
   is_blameless_ = false;
-  channel_ = servers_.new_channel(endpoint_index_);
-  channel_->set_metadata("token", auth_token_);
+  const auto new_channel = [this] {
+    std::unique_ptr<net::Channel> made = servers_.new_channel(endpoint_index_);
+    made->set_metadata("token", auth_token_);
+    return made;
+  };
+  channel_ = new_channel();
+  side_calls_ = std::make_unique<SideCalls>(loop_, new_channel);
   opened_at_ = now;
   last_response_at_ = kNever;
   unrenewed_since_ = kNever;
@@ -220,6 +289,7 @@ void SessionStream::connect(Instant now) {
 
 void SessionStream::disconnect(Instant now) {
   call_.reset();
+  side_calls_.reset();
   channel_.reset();  // The connection may be dead too, so do not reuse it.
   pending_keep_alives_.clear();
   ++consecutive_failures_;  // reset when a stream works

@@ -22,6 +22,8 @@
 
 namespace conclave::client {
 
+class SideCalls;
+
 class SessionStreamEvents {
  public:
   virtual ~SessionStreamEvents() = default;
@@ -31,6 +33,8 @@ class SessionStreamEvents {
   virtual void on_clusters_differ(const Error& error) = 0;
   virtual void on_response(Instant now, const v1::SessionResponse& response) = 0;
   virtual void on_keep_alive_result(Instant now, int64_t session, Instant sent, SessionCore::KeepAliveResult kept) = 0;
+  // Returns what a unary call needs to act for the session, or an empty message if that has ended.
+  [[nodiscard]] virtual v1::SessionIdentity identity_of(int64_t session) = 0;
 };
 
 class SessionStream {
@@ -91,6 +95,10 @@ class SessionStream {
   [[nodiscard]] Instant failover_deadline() const;
   [[nodiscard]] std::string server_name() const { return servers_.at(endpoint_index_).text(); }
   void on_served();
+  void on_enqueued(const v1::SessionRequest& request, const net::GrpcStatus& status, ByteView answer);
+  [[nodiscard]] Instant heard_at() const;
+  [[nodiscard]] Instant renew_beside_at() const;
+  void renew_beside(Instant now);
 
   net::Loop& loop_;
   UnaryCaller& unary_caller_;  // logs in and keeps the token
@@ -118,6 +126,9 @@ class SessionStream {
   Instant no_relogin_until_{};
   std::unique_ptr<net::Channel> channel_;
   std::unique_ptr<net::ClientCall> call_;
+  std::unique_ptr<SideCalls> side_calls_;
+  Instant asked_beside_at_{};
+  Instant renewed_beside_at_{};
   bool is_broken_ = false;     // The stream has ended, and tick() will clean up.
   bool is_blameless_ = false;  // If the stream ends now, that says nothing against the server.
   bool is_hurried_ = false;    // Learned addresses wait for this given one to fail.

@@ -32,6 +32,7 @@ class CheckedChannel final : public net::Channel {
   // Sets the expected cluster too.
   void set_cluster(std::string name) override;
   [[nodiscard]] bool is_connected() const override { return is_checked_ && inner_->is_connected(); }
+  [[nodiscard]] Instant advanced_at() const override { return inner_->advanced_at(); }
 
  private:
   // Calls `send` with the time that is left after the check.

@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "client/core/limits.h"
 #include "client/transport/cluster_survey.h"
 #include "conclave/reasons.h"
 
@@ -12,11 +13,6 @@ namespace conclave::client {
 namespace {
 
 constexpr Duration kSurveyTimeout = std::chrono::seconds(5);
-// Once a server has answered, silent ones get only this long, so that a dead machine delays a command little. If most
-// endpoints name one live cluster, all clients with this list choose alike, and the wait is shorter still.
-constexpr Duration kSilenceTimeout = std::chrono::milliseconds(500);
-constexpr Duration kSilenceTimeoutBesideMajority = std::chrono::milliseconds(200);
-constexpr Duration kSurveyIntervalMin = std::chrono::milliseconds(200);
 
 }  // namespace
 
@@ -117,7 +113,7 @@ void ClusterChoice::on_answer(size_t endpoint, const net::GrpcStatus& status, By
     const bool has_majority = std::ranges::any_of(live_clusters(survey.answers, pin_), [&](const LiveCluster& cluster) {
       return cluster.endpoints.size() > endpoints_.size() / 2;
     });
-    ends_at = loop_.now() + (has_majority ? kSilenceTimeoutBesideMajority : kSilenceTimeout);
+    ends_at = loop_.now() + (has_majority ? limits::kSurveySilenceBesideMajority : limits::kSurveySilenceMax);
   }
   if (ends_at >= survey.ends_at) return;
   // Even the last answer goes through a timer, because a channel must outlive its callback.
@@ -128,7 +124,7 @@ void ClusterChoice::on_answer(size_t endpoint, const net::GrpcStatus& status, By
 
 void ClusterChoice::finish_survey() {
   const net::GrpcStatus status = choose(*std::exchange(survey_, nullptr));
-  next_survey_at_ = loop_.now() + kSurveyIntervalMin;
+  next_survey_at_ = loop_.now() + limits::kSurveyIntervalMin;
   // A callback may start the next survey, and wait for that.
   const uint64_t last = last_waiter_;
   while (!waiters_.empty() && waiters_.begin()->first <= last) answer_waiter(waiters_.begin()->first, status);

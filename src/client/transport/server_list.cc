@@ -42,10 +42,18 @@ net::Channel& ServerList::channel(size_t index) {
   return *learned_[index - given_.size()]->channel;
 }
 
+net::Channel& ServerList::upload_channel(size_t index) {
+  std::unique_ptr<net::Channel>& found = upload_channels_[index];
+  if (!found) found = new_channel(index);
+  found->set_cluster(cluster_at(index));
+  found->set_metadata(metadata_name_, metadata_value_);
+  return *found;
+}
+
 std::unique_ptr<net::Channel> ServerList::new_channel(size_t index) const {
   std::unique_ptr<net::Channel> made =
       is_given(index) ? given_[index].make_channel(loop_) : std::make_unique<CheckedChannel>(loop_, at(index));
-  made->set_cluster(is_given(index) ? header_ : learned_from_.text());
+  made->set_cluster(cluster_at(index));
   return made;
 }
 
@@ -65,6 +73,7 @@ void ServerList::set_cluster(const std::string& header) {
 
 void ServerList::shut_down() {
   given_channels_.clear();
+  upload_channels_.clear();
   for (const auto& slot : learned_) slot->channel.reset();
   next_asking_at_ = kNever;
 }
@@ -88,6 +97,7 @@ ServerList::Learned& ServerList::slot_for(const net::Endpoint& address) {
     return slot->dropped_at != kNever && slot->dropped_at + kSlotRest < loop_.now() && !slot->channel->is_connected();
   });
   if (unused == learned_.end()) unused = learned_.insert(unused, std::make_unique<Learned>());
+  upload_channels_.erase(given_.size() + static_cast<size_t>(unused - learned_.begin()));
   Learned& slot = **unused;
   slot = {.address = address, .channel = std::make_unique<CheckedChannel>(loop_, address)};
   slot.channel->set_cluster(learned_from_.text());

@@ -8,6 +8,7 @@
 // An index stays valid for the life of the list. Only given() and at() may be called outside the loop's thread.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -32,7 +33,11 @@ class ServerList {
   [[nodiscard]] net::Endpoint at(size_t index) const;
   // Returns the channel that calls and watches share.
   [[nodiscard]] net::Channel& channel(size_t index);
-  // Returns another one, which names the cluster but has no metadata.
+  // Returns the one for large requests, behind which small ones must not wait.
+  [[nodiscard]] net::Channel& upload_channel(size_t index);
+  // Returns the name of the cluster that these channels send, which may be empty.
+  [[nodiscard]] std::string cluster_at(size_t index) const { return is_given(index) ? header_ : learned_from_.text(); }
+  // Returns another channel, which names the cluster but has no metadata.
   [[nodiscard]] std::unique_ptr<net::Channel> new_channel(size_t index) const;
   // Applies to all shared channels.
   void set_metadata(const std::string& name, const std::string& value);
@@ -66,6 +71,7 @@ class ServerList {
   net::Loop& loop_;
   const std::vector<net::Endpoint> given_;
   std::vector<std::unique_ptr<net::Channel>> given_channels_;
+  std::map<size_t, std::unique_ptr<net::Channel>> upload_channels_;
   std::vector<bool> has_failed_;  // by given endpoint, in this outage
   size_t first_given_ = 0;        // the one that served last
   std::string header_;

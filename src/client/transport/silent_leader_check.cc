@@ -3,12 +3,12 @@
 #include <algorithm>
 #include <utility>
 
+#include "client/core/limits.h"
 #include "conclave/v1/endpoint.pb.h"
 
 namespace conclave::client {
 namespace {
 
-constexpr Duration kAskIntervalMin = std::chrono::milliseconds(100);
 constexpr Duration kAskTimeout = std::chrono::seconds(1);
 
 }  // namespace
@@ -17,12 +17,13 @@ constexpr Duration kAskTimeout = std::chrono::seconds(1);
 Instant SilentLeaderCheck::next_check_at(size_t endpoint, Instant silent_since) const {
   // The survey has not seen the learned addresses, which follow the given ones.
   if (silent_since == kNever || endpoint >= endpoints_.size() || choice_.voter_id(endpoint).empty()) return kNever;
-  return std::max(silent_since + kSilenceMin, asked_at_ + std::max(kAskIntervalMin, (asked_at_ - silent_since) / 4));
+  return std::max(silent_since + limits::kSuspectAfter,
+                  asked_at_ + std::max<Duration>(limits::kInquiryIntervalMin, (asked_at_ - silent_since) / 4));
 }
 
 bool SilentLeaderCheck::is_replaced(size_t endpoint, Instant silent_since) {
   const Instant check_at = next_check_at(endpoint, silent_since);
-  if (check_at == kNever || loop_.now() < silent_since + kSilenceMin) return false;
+  if (check_at == kNever || loop_.now() < silent_since + limits::kSuspectAfter) return false;
   if (reported_at_ > silent_since && replaced_leader_id_ == choice_.voter_id(endpoint)) return true;
   if (loop_.now() >= check_at) ask_other_than(endpoint);
   return false;

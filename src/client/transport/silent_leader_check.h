@@ -16,8 +16,6 @@
 
 namespace conclave::client {
 
-// A server counts as silent when an answer takes this long.
-inline constexpr Duration kSilenceMin = std::chrono::milliseconds(200);
 inline constexpr std::string_view kReplacedLeaderMessage =
     "no answer, and another server has replaced it as the leader";
 

@@ -13,14 +13,17 @@ namespace conclave::client {
 // Fails if it is called on the client's thread. `path` must stay valid until the call returns.
 template <class Response, class Request>
 [[nodiscard]] std::expected<Response, Error> call_unary(Io& io, std::string_view path, const Request& request,
-                                                        UnaryCaller::RetryPolicy retry_policy, Duration timeout) {
-  auto answer = io.post_and_wait<std::string>(
-      [path, bytes = request.SerializeAsString(), retry_policy, timeout](Io& on, Promise<std::string> promise) mutable {
-        on.calls().call(path, std::move(bytes), retry_policy, timeout,
-                        [promise = std::move(promise)](std::expected<std::string, Error> got) mutable {
-                          promise.set_value(std::move(got));
-                        });
-      });
+                                                        UnaryCaller::RetryPolicy retry_policy, Duration timeout,
+                                                        const std::shared_ptr<History>& history = nullptr) {
+  auto answer = io.post_and_wait<std::string>([path, bytes = request.SerializeAsString(), retry_policy, timeout,
+                                               history](Io& on, Promise<std::string> promise) mutable {
+    on.calls().call(
+        path, std::move(bytes), retry_policy, timeout,
+        [promise = std::move(promise)](std::expected<std::string, Error> got) mutable {
+          promise.set_value(std::move(got));
+        },
+        history);
+  });
   if (!answer) return std::unexpected(std::move(answer).error());
   Response response;
   if (!response.ParseFromString(*answer)) {
@@ -34,6 +37,13 @@ template <class Response, class Request>
 [[nodiscard]] std::expected<Response, Error> call_unary(Io& io, std::string_view path, const Request& request,
                                                         UnaryCaller::RetryPolicy retry_policy) {
   return call_unary<Response>(io, path, request, retry_policy, io.request_timeout());
+}
+
+// Reads one of several things that must all come from one cluster, such as the pages of a listing.
+template <class Response, class Request>
+[[nodiscard]] std::expected<Response, Error> read_within(const std::shared_ptr<History>& history, Io& io,
+                                                         std::string_view path, const Request& request) {
+  return call_unary<Response>(io, path, request, UnaryCaller::RetryPolicy::kIdempotent, io.request_timeout(), history);
 }
 
 }  // namespace conclave::client

@@ -6,10 +6,12 @@
 #include <fmt/format.h>
 
 #include "base/base64.h"
+#include "client/core/limits.h"
 #include "client/transport/address_learner.h"
 #include "client/transport/promise.h"
 #include "conclave/client/etcd_subset.pb.h"
 #include "conclave/reasons.h"
+#include "net/slow_link.h"
 
 namespace conclave::client {
 namespace {
@@ -18,12 +20,13 @@ using namespace std::chrono_literals;
 
 constexpr std::string_view kStatusPath = "/etcdserverpb.Maintenance/Status";
 constexpr std::string_view kLoginPath = "/etcdserverpb.Auth/Authenticate";
-// An attempt that can be retried elsewhere gets half of the call's timeout, but at least this much.
+// An attempt that can be retried elsewhere may be silent for half of the call's timeout, but at least this long.
 constexpr Duration kAttemptTimeoutMin = 500ms;
 // The backoff after all servers have been tried.
 constexpr Duration kBackoffMin = 20ms;
 constexpr Duration kBackoffMax = 200ms;
 constexpr Duration kSilenceCheckInterval = 50ms;
+static_assert(limits::kUploadRateMin == net::kSlowLinkBytesPerSecond);
 
 // Returns whether the error is a final answer, which a retry would not change.
 bool is_final_error(const net::GrpcStatus& status) {
@@ -80,10 +83,14 @@ struct UnaryCaller::Call {
   bool has_surveyed = false;  // The endpoints were surveyed for this round.
   uint64_t requests_sent = 0;
   Instant unanswered_since = kNever;
+  // When the server was last asked for a sign of life beside a large request, and when it last gave one.
+  Instant asked_beside_at{};
+  Instant answered_beside_at{};
   bool is_probing = false;
   bool may_have_applied = false;  // An earlier attempt may have been applied.
   Answer failure;                 // the most significant error of this round
   AnswerCallback on_result;
+  std::shared_ptr<History> history;
 };
 
 UnaryCaller::UnaryCaller(net::Loop& loop, std::vector<net::Endpoint> endpoints)
@@ -121,6 +128,7 @@ void UnaryCaller::on_success(size_t endpoint) {
 
 void UnaryCaller::on_failure(size_t endpoint, const net::GrpcStatus& status, bool was_connected) {
   cluster_choice_.on_call_failed(status);
+  history_check_.on_call_failed(status);
   const bool is_lost_connection = was_connected && status.reason == reason::kNoServer;
   if (!is_lost_connection && status.code != net::grpc_code::kResourceExhausted && !is_access_refusal(status))
     servers_.on_failure(endpoint);
@@ -132,36 +140,41 @@ void UnaryCaller::finish(const std::shared_ptr<Call>& call, Answer answer) {
 }
 
 void UnaryCaller::call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
-                       Done done) {
-  start_call(path, std::move(request), retry_policy, timeout, true, preferred_endpoint_,
-             [this, done = std::move(done)](Answer answer) mutable {
-               if (is_shut_down_) return done(std::unexpected(client_closed()));
-               if (answer.status.ok()) return done(std::move(answer.message));
-               Error error{ErrorKind::kNotApplied, reason_of_temporary_failure(answer.status),
-                           fmt::format("{}: {}", servers_.at(answer.endpoint).text(), answer.status.message)};
-               if (error.reason == reason::kNoServer && answer.status.code == net::grpc_code::kResourceExhausted) {
-                 error.reason = reason::kOverloaded;
-               }
-               if (answer.status.reason == reason::kDatabaseFull) error.message += " (the quota or a disk is full)";
-               if (answer.may_have_applied) {
-                 error.kind = ErrorKind::kOutcomeUnknown;
-                 error.reason = reason::kUnknownOutcome;
-               } else if (is_final_error(answer.status)) {
-                 error.kind = ErrorKind::kRejected;
-                 error.reason = reason_of(answer.status);
-               }
-               if (error.reason == reason::kClustersDiffer) error = clusters_differ_error(answer.status);
-               done(std::unexpected(std::move(error)));
-             });
+                       Done done, std::shared_ptr<History> history) {
+  start_call(
+      path, std::move(request), retry_policy, timeout, true, preferred_endpoint_,
+      [this, done = std::move(done)](Answer answer) mutable {
+        if (is_shut_down_) return done(std::unexpected(client_closed()));
+        if (answer.status.ok()) return done(std::move(answer.message));
+        Error error{ErrorKind::kNotApplied, reason_of_temporary_failure(answer.status),
+                    fmt::format("{}: {}", servers_.at(answer.endpoint).text(), answer.status.message)};
+        if (error.reason == reason::kNoServer && answer.status.code == net::grpc_code::kResourceExhausted) {
+          error.reason = reason::kOverloaded;
+        }
+        if (answer.status.reason == reason::kDatabaseFull) error.message += " (the quota or a disk is full)";
+        if (answer.was_arriving) error.reason = reason::kTimedOut;
+        if (answer.may_have_applied) {
+          error.kind = ErrorKind::kOutcomeUnknown;
+          error.reason = reason::kUnknownOutcome;
+        } else if (is_final_error(answer.status)) {
+          error.kind = ErrorKind::kRejected;
+          error.reason = reason_of(answer.status);
+        }
+        if (error.reason == reason::kClustersDiffer) error = clusters_differ_error(answer.status);
+        done(std::unexpected(std::move(error)));
+      },
+      std::move(history));
 }
 
 void UnaryCaller::call_fail_fast(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
-                                 AnswerCallback on_result) {
-  start_call(path, std::move(request), retry_policy, timeout, false, preferred_endpoint_, std::move(on_result));
+                                 AnswerCallback on_result, std::shared_ptr<History> history) {
+  start_call(path, std::move(request), retry_policy, timeout, false, preferred_endpoint_, std::move(on_result),
+             std::move(history));
 }
 
 void UnaryCaller::start_call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
-                             bool waits_for_server, size_t endpoint, AnswerCallback on_result) {
+                             bool waits_for_server, size_t endpoint, AnswerCallback on_result,
+                             std::shared_ptr<History> history) {
   const auto call = std::make_shared<Call>(Call{
       .path = std::string(path),
       .request = std::move(request),
@@ -174,6 +187,7 @@ void UnaryCaller::start_call(std::string_view path, std::string request, RetryPo
                   .message = {},
                   .endpoint = endpoint},
       .on_result = std::move(on_result),
+      .history = std::move(history),
   });
   pending_calls_.insert(call);
   attempt(call);
@@ -274,9 +288,9 @@ template <class Callback>
 auto UnaryCaller::unless_left(const std::shared_ptr<Call>& call, Callback callback) {
   call->unanswered_since = loop_.now();
   if (silence_timer_ == 0 && servers_.given().size() > 1)
-    silence_timer_ = loop_.call_at(loop_.now() + kSilenceMin, [this] { leave_replaced_leader(); });
+    silence_timer_ = loop_.call_at(loop_.now() + limits::kSuspectAfter, [this] { leave_silent_servers(); });
   return [this, call, number = ++call->requests_sent, callback = std::move(callback)](const net::GrpcStatus& status,
-                                                                                      ByteView response) {
+                                                                                      auto response) {
     if (number != call->requests_sent) return;
     call->unanswered_since = kNever;
     // This call may have no time left for another server, but the next one should not wait for the same.
@@ -288,24 +302,52 @@ auto UnaryCaller::unless_left(const std::shared_ptr<Call>& call, Callback callba
   };
 }
 
-void UnaryCaller::leave_replaced_leader() {
+net::Channel& UnaryCaller::channel_of(const Call& call) {
+  return call.request.size() > limits::kSmallBytesMax ? servers_.upload_channel(call.endpoint)
+                                                      : servers_.channel(call.endpoint);
+}
+
+bool UnaryCaller::is_attempt_over(const std::shared_ptr<Call>& call) {
+  if (call->is_probing || call->retry_policy == RetryPolicy::kNonIdempotent) return false;
+  const Instant now = loop_.now();
+  const Instant heard_at =
+      std::max({call->unanswered_since, call->answered_beside_at, channel_of(*call).advanced_at()});
+  // Kernels and proxies hide how far an upload has come.
+  const bool may_be_uploading = call->request.size() > limits::kSmallBytesMax &&
+                                now < call->unanswered_since + net::time_on_slow_link(call->request.size());
+  if (may_be_uploading && now >= std::max(heard_at, call->asked_beside_at) + call->attempt_timeout / 3) {
+    call->asked_beside_at = now;
+    channel(call->endpoint)
+        .call(kIdentifyPath, {}, call->attempt_timeout,
+              [this, call, number = call->requests_sent](const net::GrpcStatus& status, ByteView) {
+                if (status.ok() && number == call->requests_sent) call->answered_beside_at = loop_.now();
+              });
+  }
+  return now >= heard_at + call->attempt_timeout;
+}
+
+void UnaryCaller::leave_silent_servers() {
   silence_timer_ = 0;
   bool is_any_waiting = false;
   // A call's callback may start and end others.
   for (const std::shared_ptr<Call>& call : std::vector(pending_calls_.begin(), pending_calls_.end())) {
     if (!pending_calls_.contains(call) || call->unanswered_since == kNever) continue;
-    if (!silent_leader_check_.is_replaced(call->endpoint, call->unanswered_since)) {
+    const bool is_late = is_attempt_over(call);
+    if (!is_late && !silent_leader_check_.is_replaced(call->endpoint, call->unanswered_since)) {
       is_any_waiting = true;
       continue;
     }
     ++call->requests_sent;
     call->unanswered_since = kNever;
     if (preferred_endpoint_ == call->endpoint) preferred_endpoint_ = servers_.after(call->endpoint);
-    const net::GrpcStatus status = unavailable_status(kReplacedLeaderMessage, reason::kNoServer);
+    const net::GrpcStatus status = is_late ? net::GrpcStatus{.code = net::grpc_code::kDeadlineExceeded,
+                                                             .message = "deadline exceeded",
+                                                             .reason = reason::kTimedOut}
+                                           : unavailable_status(kReplacedLeaderMessage, reason::kNoServer);
     call->is_probing ? try_next_endpoint(call, status) : on_answer(call, status, {});
   }
   if (is_any_waiting && silence_timer_ == 0 && !is_shut_down_)
-    silence_timer_ = loop_.call_at(loop_.now() + kSilenceCheckInterval, [this] { leave_replaced_leader(); });
+    silence_timer_ = loop_.call_at(loop_.now() + kSilenceCheckInterval, [this] { leave_silent_servers(); });
 }
 
 void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
@@ -315,9 +357,10 @@ void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
   if (!cluster_choice_.is_made() && !call->has_surveyed) return choose_cluster_for(call);
   if (needs_login() && call->path != kLoginPath) return log_in_for(call);
   call->endpoint = servers_.start_at(call->endpoint);
-  net::Channel& channel = servers_.channel(call->endpoint);
+  net::Channel& channel = channel_of(*call);
   call->was_connected = channel.is_connected();
   call->used_untrimmed_password = uses_untrimmed_password_;
+  if (call->history) return send_within_history(call, left);
   const bool may_lead = channel.is_connected() && call->failure.status.reason != reason::kNoLeader;
   if (call->retry_policy == RetryPolicy::kIdempotent || may_lead) return send_request(call);
   // Probe the server before sending a write. If the probe fails, the write can safely go to another server.
@@ -332,17 +375,35 @@ void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
                }));
 }
 
+void UnaryCaller::send_within_history(const std::shared_ptr<Call>& call, Duration timeout) {
+  call->is_probing = true;
+  history_check_.identify(
+      call->endpoint, timeout,
+      unless_left(call, [this, call](const net::GrpcStatus& status, const std::optional<ClusterName>& found) {
+        if (!status.ok()) return try_next_endpoint(call, status);
+        const net::GrpcStatus entered = HistoryCheck::enter(*call->history, found);
+        if (!entered.ok()) return finish(call, {.status = entered, .message = {}, .endpoint = call->endpoint});
+        send_request(call);
+      }));
+}
+
 void UnaryCaller::send_request(const std::shared_ptr<Call>& call) {
   const Duration left = call->end - loop_.now();
   if (left <= Duration::zero()) return finish(call, std::move(call->failure));
   call->token = token_;
   call->is_probing = false;
-  servers_.channel(call->endpoint)
-      .call(call->path, call->request,
-            call->retry_policy == RetryPolicy::kNonIdempotent ? left : std::min(left, call->attempt_timeout),
-            unless_left(call, [this, call](const net::GrpcStatus& status, ByteView response) {
-              on_answer(call, status, response);
-            }));
+  const auto on_end = [this, call, sent_at = loop_.now(), left](const net::GrpcStatus& status, ByteView response) {
+    const bool was_arriving =
+        status.code == net::grpc_code::kDeadlineExceeded && channel_of(*call).advanced_at() > sent_at + left / 2;
+    if (!was_arriving || call->retry_policy != RetryPolicy::kIdempotent) return on_answer(call, status, response);
+    Answer answer{.status = status, .message = {}, .endpoint = call->endpoint, .was_arriving = true};
+    answer.status.message = "its answer was still arriving when the time was up";
+    finish(call, std::move(answer));
+  };
+  // The request gets all the time that is left. leave_silent_servers() ends the attempt sooner unless it advances.
+  net::Channel& channel = channel_of(*call);
+  const auto start = [&] { channel.call(call->path, call->request, left, unless_left(call, on_end)); };
+  call->history ? history_check_.within(*call->history, call->endpoint, channel, start) : start();
 }
 
 void UnaryCaller::on_answer(const std::shared_ptr<Call>& call, const net::GrpcStatus& status,
@@ -357,6 +418,7 @@ void UnaryCaller::on_answer(const std::shared_ptr<Call>& call, const net::GrpcSt
   if (status.ok() || is_final_error(status)) {
     preferred_endpoint_ = call->endpoint;
     if (status.ok()) on_success(call->endpoint);
+    if (status.ok() && call->history) call->history->has_begun = true;
     return finish(call, std::move(answer));
   }
   if (call->retry_policy == RetryPolicy::kIdempotent || is_not_applied(status)) return try_next_endpoint(call, status);

@@ -13,6 +13,7 @@
 #include "base/time.h"
 #include "client/core/refusals.h"
 #include "client/transport/cluster_choice.h"
+#include "client/transport/history_check.h"
 #include "client/transport/server_list.h"
 #include "client/transport/silent_leader_check.h"
 #include "conclave/error.h"
@@ -41,6 +42,7 @@ class UnaryCaller {
     std::string message;
     size_t endpoint = 0;
     bool may_have_applied = false;  // The call failed, but may still have been applied.
+    bool was_arriving = false;      // The time was up while the server was still sending.
   };
   using AnswerCallback = std::move_only_function<void(Answer)>;
 
@@ -49,11 +51,13 @@ class UnaryCaller {
   UnaryCaller& operator=(const UnaryCaller&) = delete;
   ~UnaryCaller();
 
-  // Calls `done` once, at the latest after `timeout`.
-  void call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout, Done done);
+  // Calls `done` once, at the latest after `timeout`. The calls that share a `history` are answered by one cluster, or
+  // fail with PLACE_UNKNOWN.
+  void call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout, Done done,
+            std::shared_ptr<History> history = nullptr);
   // Like call(), but fails immediately if no server is reachable. This suits interactive commands.
   void call_fail_fast(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
-                      AnswerCallback on_result);
+                      AnswerCallback on_result, std::shared_ptr<History> history = nullptr);
   // Returns the channel to one specific server.
   [[nodiscard]] net::Channel& channel(size_t endpoint) { return servers_.channel(endpoint); }
   [[nodiscard]] ServerList& servers() { return servers_; }
@@ -68,6 +72,7 @@ class UnaryCaller {
   // Unary calls consult it automatically. Whoever uses channel() must do so too.
   [[nodiscard]] ClusterChoice& cluster_choice() { return cluster_choice_; }
   [[nodiscard]] SilentLeaderCheck& silent_leader_check() { return silent_leader_check_; }
+  [[nodiscard]] HistoryCheck& history_check() { return history_check_; }
   // Fails all pending calls with an unknown outcome.
   void shut_down();
 
@@ -92,7 +97,8 @@ class UnaryCaller {
  private:
   struct Call;
   void start_call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
-                  bool waits_for_server, size_t endpoint, AnswerCallback on_result);
+                  bool waits_for_server, size_t endpoint, AnswerCallback on_result,
+                  std::shared_ptr<History> history = nullptr);
   [[nodiscard]] const std::string& password() const;
   [[nodiscard]] bool is_password_refusal(const net::GrpcStatus& status) const;
   void set_token(std::string token);
@@ -104,7 +110,10 @@ class UnaryCaller {
   // Returns the callback for a request to the call's endpoint, which is dropped if the call leaves that endpoint first.
   template <class Callback>
   [[nodiscard]] auto unless_left(const std::shared_ptr<Call>& call, Callback callback);
-  void leave_replaced_leader();
+  [[nodiscard]] net::Channel& channel_of(const Call& call);
+  void send_within_history(const std::shared_ptr<Call>& call, Duration timeout);
+  [[nodiscard]] bool is_attempt_over(const std::shared_ptr<Call>& call);
+  void leave_silent_servers();
   void on_answer(const std::shared_ptr<Call>& call, const net::GrpcStatus& status, std::string_view response);
   void try_next_endpoint(const std::shared_ptr<Call>& call, const net::GrpcStatus& error);
   void finish(const std::shared_ptr<Call>& call, Answer answer);
@@ -114,6 +123,7 @@ class UnaryCaller {
   std::unique_ptr<AddressLearner> learner_;  // null unless the client follows the cluster
   ClusterChoice cluster_choice_;
   SilentLeaderCheck silent_leader_check_{loop_, servers_.given(), cluster_choice_};
+  HistoryCheck history_check_{servers_};
   net::TimerId silence_timer_ = 0;
   std::shared_ptr<const net::Credentials> credentials_;
   std::string token_;

@@ -1,6 +1,7 @@
 #include "client/transport/watch_stream.h"
 
 #include <utility>
+#include "client/core/limits.h"
 
 namespace conclave::client {
 namespace {
@@ -77,12 +78,29 @@ void WatchStream::open() {
 
 void WatchStream::open_stream() {
   if (io_->calls().needs_login()) return log_in();
-  auth_token_ = io_->calls().token();
   has_served_ = false;
-  call_ = io_->calls()
-              .channel(endpoint_index_)
-              .open(path_, {.on_message = [this](ByteView message) { on_message(message); },
-                            .on_finished = [this](const net::GrpcStatus& status) { on_finished(status); }});
+  io_->calls().history_check().identify(
+      endpoint_index_, limits::kAttemptTimeoutMax,
+      [self = shared_from_this()](const net::GrpcStatus& status, const std::optional<ClusterName>& found) {
+        if (self->is_over_) return;
+        status.ok() ? self->open_stream_in(found) : self->on_failed(status);
+      });
+}
+
+void WatchStream::open_stream_in(const std::optional<ClusterName>& cluster) {
+  if (const net::GrpcStatus entered = HistoryCheck::enter(history_, cluster); !entered.ok()) {
+    history_ = {.cluster = cluster};
+    on_other_history(entered.message);
+    if (is_over_) return;
+  }
+  auth_token_ = io_->calls().token();
+  net::Channel& channel = io_->calls().channel(endpoint_index_);
+  io_->calls().history_check().within(history_, endpoint_index_, channel, [&] {
+    call_ = channel.open(path_, {.on_message = [this](ByteView message) { on_message(message); },
+                                 .on_finished = [this](const net::GrpcStatus& status) { on_finished(status); }});
+  });
+  // A watch from a given view may hear nothing for long, and must still notice another cluster.
+  history_.has_begun = true;
   call_->send(first_request());
 }
 
@@ -103,7 +121,10 @@ void WatchStream::on_served() {
 }
 
 void WatchStream::on_finished(const net::GrpcStatus& status) {
-  if (!is_streaming()) return;
+  if (is_streaming()) on_failed(status);
+}
+
+void WatchStream::on_failed(const net::GrpcStatus& status) {
   last_failure_ = status;
   probation_ends_at_ = io_->loop().now() + kResumedWatchProbation;
   io_->calls().on_failure(endpoint_index_, status, has_served_);

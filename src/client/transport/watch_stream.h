@@ -33,12 +33,14 @@ class WatchStream : public std::enable_shared_from_this<WatchStream> {
   virtual void shut_down();
 
  protected:
-  WatchStream(std::shared_ptr<Io> io, std::string_view path, Listener listener)
-      : io_(std::move(io)), path_(path), listener_(listener) {}
+  WatchStream(std::shared_ptr<Io> io, std::string_view path, Listener listener, History history = {})
+      : io_(std::move(io)), path_(path), listener_(listener), history_(history) {}
 
   // Returns the first message of a new stream, which says where to resume.
   [[nodiscard]] virtual std::string first_request() = 0;
   virtual void on_response(ByteView message) = 0;
+  // The cluster was restored or built anew. The watch must fail, or forget where it was.
+  virtual void on_other_history(const std::string& why) = 0;
   // Called once, when the watch has failed for good.
   virtual void on_error(const Error& error) = 0;
 
@@ -46,6 +48,7 @@ class WatchStream : public std::enable_shared_from_this<WatchStream> {
   [[nodiscard]] bool is_streaming() const { return call_ && !is_over_ && reopen_timer_ == 0; }
   // Returns why the last stream ended.
   [[nodiscard]] const net::GrpcStatus& last_failure() const { return last_failure_; }
+  [[nodiscard]] Instant advanced_at() const { return io_->calls().channel(endpoint_index_).advanced_at(); }
   void send(std::string_view message) { call_->send(message); }
   // Reports that the server has accepted the watch, or has sent news.
   void on_served();
@@ -61,6 +64,8 @@ class WatchStream : public std::enable_shared_from_this<WatchStream> {
   void choose_cluster();
   void log_in();
   void open_stream();
+  void open_stream_in(const std::optional<ClusterName>& cluster);
+  void on_failed(const net::GrpcStatus& status);
   void on_message(ByteView message);
   void refuse(const net::GrpcStatus& status);
 
@@ -72,6 +77,7 @@ class WatchStream : public std::enable_shared_from_this<WatchStream> {
   std::atomic<size_t> waiting_callbacks_ = 0;
   std::atomic<size_t> waiting_bytes_ = 0;
 
+  History history_;
   bool is_over_ = false;
   size_t endpoint_index_ = 0;
   std::unique_ptr<net::ClientCall> call_;

@@ -165,9 +165,9 @@ Error with_missing_shards(Error error) {
 
 std::expected<std::vector<PoolItemStanding>, Error> list_items(Io& io, v1::ListItems request) {
   std::vector<PoolItemStanding> out;
+  const auto history = std::make_shared<History>();
   while (true) {
-    const auto page =
-        call_unary<v1::ItemList>(io, "/conclave.v1.Pools/Items", request, UnaryCaller::RetryPolicy::kIdempotent);
+    const auto page = read_within<v1::ItemList>(history, io, "/conclave.v1.Pools/Items", request);
     if (!page) return std::unexpected(page.error());
     for (const v1::PoolItem& item : page->items()) {
       out.push_back({.name = item.item(),
@@ -270,9 +270,9 @@ std::expected<PoolDescription, Error> Client::describe_pool(const std::string& p
 std::expected<std::vector<PoolDescription>, Error> Client::list_pools() {
   std::vector<PoolDescription> out;
   v1::ListPools request;
+  const auto history = std::make_shared<History>();
   while (true) {
-    const auto page =
-        call_unary<v1::PoolList>(*io_, "/conclave.v1.Pools/List", request, UnaryCaller::RetryPolicy::kIdempotent);
+    const auto page = read_within<v1::PoolList>(history, *io_, "/conclave.v1.Pools/List", request);
     if (!page) return std::unexpected(page.error());
     for (const v1::PoolDescription& pool : page->pools()) out.push_back(description_of(pool));
     if (!page->more() || page->pools().empty()) return out;

@@ -110,9 +110,9 @@ std::expected<QueueDescription, Error> Client::describe_queue(const std::string&
 std::expected<std::vector<QueueDescription>, Error> Client::list_queues() {
   std::vector<QueueDescription> out;
   v1::ListQueues request;
+  const auto history = std::make_shared<History>();
   while (true) {
-    const auto page =
-        call_unary<v1::QueueList>(*io_, "/conclave.v1.Queues/List", request, UnaryCaller::RetryPolicy::kIdempotent);
+    const auto page = read_within<v1::QueueList>(history, *io_, "/conclave.v1.Queues/List", request);
     if (!page) return std::unexpected(page.error());
     for (const v1::QueueDescription& queue : page->queues()) out.push_back(description_of(queue));
     if (!page->more() || page->queues().empty()) return out;
@@ -124,10 +124,10 @@ std::expected<std::vector<TaskDescription>, Error> Client::queue_tasks(const std
   std::vector<TaskDescription> out;
   v1::ListTasks request;
   request.set_queue(queue);
+  const auto history = std::make_shared<History>();
   while (true) {
     request.set_count(std::min<uint32_t>(count - static_cast<uint32_t>(out.size()), 1000));
-    const auto page =
-        call_unary<v1::TaskList>(*io_, "/conclave.v1.Queues/Tasks", request, UnaryCaller::RetryPolicy::kIdempotent);
+    const auto page = read_within<v1::TaskList>(history, *io_, "/conclave.v1.Queues/Tasks", request);
     if (!page) return std::unexpected(page.error());
     for (const v1::TaskDescription& task : page->tasks()) out.push_back(description_of(task));
     if (!page->more() || page->tasks().empty() || out.size() >= count) return out;

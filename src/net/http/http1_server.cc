@@ -8,6 +8,7 @@
 #include "net/http/http1.h"
 #include "net/http/http_exchange.h"
 #include "net/protocol.h"
+#include "net/slow_link.h"
 
 namespace conclave::net {
 namespace {
@@ -41,6 +42,9 @@ class Http1Server final : public Protocol, private HttpResponder {
       REACHED(net_http1_requests_full);
       return refuse(503);
     }
+    // An upload earns time as it advances, but cannot save any up for a stall.
+    if (const Instant latest = loop_.now() + kHttpRequestTimeout; timeout_at_ < latest)
+      timeout_at_ = std::min(latest, timeout_at_ + time_on_slow_link(bytes.size()));
     // Do not parse again until the whole body has arrived.
     if (!is_responding_ && input_.size() >= bytes_needed_) serve();
   }

@@ -17,6 +17,7 @@
 #include "base/reasons.h"
 #include "net/grpc/grpc_framing.h"
 #include "net/grpc/status_reason.h"
+#include "net/slow_link.h"
 #include "net/tcp/address.h"
 #include "net/tcp/tcp.h"
 #include "net/tls/tls_socket.h"
@@ -122,6 +123,7 @@ class Stream {
   [[nodiscard]] bool finished() const { return finished_; }
 
   int32_t id = 0;
+  size_t largest_message_bytes = 0;  // of those that were sent
   Stream* next = nullptr;
   Stream* previous = nullptr;
 
@@ -165,6 +167,8 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   [[nodiscard]] const std::string& goaway_text() const { return goaway_text_; }
   [[nodiscard]] bool requires_tls() const { return requires_tls_; }
   [[nodiscard]] bool is_dead() const override { return dead_; }
+  [[nodiscard]] Instant advanced_at() const override { return advanced_at_; }
+  void on_advanced() { advanced_at_ = loop_.now(); }
   [[nodiscard]] size_t calls() const override { return call_count_; }
   void call(std::string_view path, std::string_view request, Duration timeout, Done done) override;
   void get(std::string_view path, Duration timeout, Done done) override;
@@ -194,6 +198,7 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   [[nodiscard]] std::string_view scheme() const { return socket_->tls() == nullptr ? "http" : "https"; }
   void remove(Stream& stream);
   void on_frame(const nghttp2_frame& frame);
+  [[nodiscard]] Duration ping_patience() const;
   void arm_keep_alive();
   void flush();
   bool send_output();
@@ -213,6 +218,7 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   TimerId connect_timer_ = 0;
   TimerId keep_alive_timer_ = 0;  // runs while there are calls
   Instant last_received_at_{};
+  Instant advanced_at_{};
   std::optional<Instant> ping_sent_at_;  // unset unless a keep-alive ping is outstanding
   bool connected_ = false;               // The socket is connected.
   bool has_received_settings_ = false;   // The server's SETTINGS have arrived.
@@ -366,6 +372,7 @@ void Stream::on_data(ByteView piece) {
         if (finished_) return;
         break;
       case MessageReader::Next::kNeedMoreInput:
+        if (reader_.has_partial_message()) session_.on_advanced();
         return;
       case MessageReader::Next::kTooLarge:
         return fail(grpc_code::kResourceExhausted, "response message is too large");
@@ -422,6 +429,7 @@ void Stream::reset() {
 void Stream::send(std::string_view message) {
   if (is_half_closed_ || finished_ || session_.is_dead()) return;
   out_.add(message);
+  largest_message_bytes = std::max(largest_message_bytes, message.size());
   if (std::exchange(is_data_deferred_, false)) nghttp2_session_resume_data(session_.session(), id);
   session_.request_flush();
 }
@@ -589,12 +597,20 @@ void Session::submit(std::unique_ptr<Stream> stream, std::span<const nghttp2_nv>
   request_flush();
 }
 
+// A ping waits behind an upload.
+Duration Session::ping_patience() const {
+  size_t bytes = 0;
+  for (const Stream* stream = streams_; stream != nullptr; stream = stream->next)
+    bytes = std::max(bytes, stream->largest_message_bytes);
+  return std::max(kChannelPingInterval, time_on_slow_link(bytes));
+}
+
 void Session::arm_keep_alive() {
   keep_alive_timer_ = loop_.call_at(loop_.now() + kChannelPingInterval / 2, [this] {
     keep_alive_timer_ = 0;
     if (streams_ == nullptr) return;
     const Instant now = loop_.now();
-    if (ping_sent_at_ && now - *ping_sent_at_ >= kChannelPingInterval) {
+    if (ping_sent_at_ && now - *ping_sent_at_ >= ping_patience()) {
       return fail_connection("the server does not answer any more");
     }
     if (has_received_settings_ && !ping_sent_at_ && now - last_received_at_ >= kChannelPingInterval) {

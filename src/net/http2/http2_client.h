@@ -22,6 +22,7 @@ class Http2Client {
   [[nodiscard]] virtual bool accepts_calls() const = 0;
   [[nodiscard]] virtual bool is_connected() const = 0;
   [[nodiscard]] virtual bool is_dead() const = 0;
+  [[nodiscard]] virtual Instant advanced_at() const = 0;
   [[nodiscard]] virtual size_t calls() const = 0;
   virtual void call(std::string_view path, std::string_view request, Duration timeout, Done done) = 0;
   virtual void get(std::string_view path, Duration timeout, Done done) = 0;

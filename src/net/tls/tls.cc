@@ -344,8 +344,10 @@ std::unique_ptr<TlsSession> TlsSession::connect(std::shared_ptr<const TlsContext
   if (is_address(host)) {
     is_checked = X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(session->native_), host.c_str()) == 1;
   } else {
-    is_checked = SSL_set1_host(session->native_, host.c_str()) == 1 &&
-                 SSL_set_tlsext_host_name(session->native_, host.c_str()) == 1;
+    // A final dot is only for the resolver. No certificate has one.
+    const std::string name = host.size() > 1 && host.ends_with('.') ? host.substr(0, host.size() - 1) : host;
+    is_checked = SSL_set1_host(session->native_, name.c_str()) == 1 &&
+                 SSL_set_tlsext_host_name(session->native_, name.c_str()) == 1;
   }
   if (!is_checked) {
     session->phase_ = Phase::kFailed;
