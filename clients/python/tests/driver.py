@@ -331,8 +331,12 @@ class Commands:
         await result_of(self.client.work(name, self.as_handler(run), at_once=at_once))
         tell("returned", name)
 
-    async def enqueue(self, name, _, task, value="", if_absent=False):
-        tell("enqueued", name, result=(await result_of(self.client.enqueue(name, value, name=task, if_absent=if_absent))).result)
+    async def enqueue(self, name, _, task, value="", if_absent=False, together=0):
+        if together:
+            tasks = [conclave.NewTask(value, name=f"{task}{number or ''}") for number in range(together)]
+            tell("enqueued", name, result=(await result_of(self.client.enqueue_many(name, tasks, if_absent=if_absent)))[0].result)
+        else:
+            tell("enqueued", name, result=(await result_of(self.client.enqueue(name, value, name=task, if_absent=if_absent))).result)
 
     async def create_schedule(self, name, _, late_max_ms=0, start_within_ms=0, **settings):
         settings["start_within"] = start_within_ms / 1000

@@ -12,8 +12,8 @@ from test_aio import asynchronous
 from test_sickness import hung_io_thread
 
 import conclave
-from conclave import _batches, _closed_loops, _runtime
-from conclave._batches import Call, Judge, Server
+from conclave import _closed_loops, _limits, _runtime
+from conclave._batches import Batching, Call, Judge, Server
 from conclave._cluster import _error_of
 from conclave._connections import ConnectionPool, Dialer
 from conclave._http import NoAnswer, NotSent, body_of
@@ -62,7 +62,7 @@ class Script:
         return await self.requests.get()
 
     async def occupy_all_connections(self):
-        return [(self.post(-1), await self.next()) for _ in range(_batches.CONNECTIONS)]
+        return [(self.post(-1), await self.next()) for _ in range(_limits.LANE_CONNECTIONS)]
 
 
 @contextlib.asynccontextmanager
@@ -70,7 +70,7 @@ async def scripted():
     script, earlier_tasks = Script(), asyncio.all_tasks()
     async with asyncio.timeout(LIMIT), await asyncio.start_server(script.serve, HOST, 0) as listener:
         options = read_options(f"{HOST}:{listener.sockets[0].getsockname()[1]}", {"ttl": 30})
-        script.server = Server(ConnectionPool(options.endpoints[0], Dialer(options)), Judge(_error_of, lambda _: False))
+        script.server = Server(ConnectionPool(options.endpoints[0], Dialer(options)), Judge(_error_of, lambda _: False), Batching())
         try:
             yield script
         finally:
@@ -128,7 +128,7 @@ async def test_any_other_status_is_the_answer_of_every_call(status, body, outcom
     async with scripted() as script:
         calls = [script.post(0), script.post(1)]
         (await script.next()).answer(status, body)
-        assert await outcomes(calls) == [outcome] * 2 and script.server.takes_batches
+        assert await outcomes(calls) == [outcome] * 2 and script.server.takes_batches == (b"code" in body)
 
 
 @asynchronous
@@ -136,7 +136,7 @@ async def test_waiting_calls_go_together_unless_they_are_given_up_late_or_differ
     async with scripted() as script:
         (_, first), *_ = await script.occupy_all_connections()
         calls = [script.post(0), script.post(1), script.post(2, send_by=0), script.post(3), script.post(4, headers="Authorization: t\r\n")]
-        for call in script.post(5, is_alone=True), script.post(6, size=_batches.SMALL_BYTES_MAX), script.post(7, gives_back=True):
+        for call in script.post(5, is_alone=True), script.post(6, size=_limits.SMALL_BYTES_MAX), script.post(7, gives_back=True):
             (await script.next()).answer()
             calls.append(call)
         await asyncio.wait(calls[5:])
@@ -160,7 +160,7 @@ async def test_waiting_calls_are_not_sent_to_a_server_that_has_failed():
         assert await outcomes([sent, waiting]) == [NoAnswer, NotSent]
 
 
-@pytest.mark.parametrize(("count", "size", "most"), [(600, 0, _batches.BATCH_CALLS_MAX), (40, 10_000, 13)])
+@pytest.mark.parametrize(("count", "size", "most"), [(600, 0, _limits.BATCH_CALLS_MAX), (40, 10_000, 13)])
 @asynchronous
 async def test_a_batch_has_limits(count, size, most):
     async with scripted() as script:

@@ -8,6 +8,7 @@ from typing import Any, Literal, TypedDict, Unpack, cast
 from . import _limits
 from ._engine import Engine, once_supported
 from ._errors import NotApplied, Rejected, Unknown
+from ._history import History
 from ._keys import Transaction
 from ._wire import Message, bytes_field, checked_count, checked_milliseconds, checked_name, int_field, seconds_field
 
@@ -17,9 +18,11 @@ PAGE_SIZE = 1000
 TaskState = Literal["WAITING", "RUNNING", "LATER", "DEAD", "DONE"]
 
 
-async def _call(engine: Engine, path: str, request: Message, *, is_read: bool = True, is_idempotent: bool = False) -> Message:
+async def _call(engine: Engine, path: str, request: Message, *, is_read: bool = True, is_idempotent: bool = False,
+                history: History | None = None) -> Message:
     engine.check_open()
-    return await once_supported(lambda: engine.cluster.call(f"/v1/{path}", request, is_read=is_read, is_idempotent=is_idempotent))
+    return await once_supported(lambda: engine.cluster.call(f"/v1/{path}", request, is_read=is_read, is_idempotent=is_idempotent,
+                                                            history=history))
 
 
 async def _set(engine: Engine, path: str, request: Message) -> Message:
@@ -29,9 +32,10 @@ async def _set(engine: Engine, path: str, request: Message) -> Message:
 
 async def _list(engine: Engine, path: str, request: Message, field: str, name: str, limit: int | None = None) -> list[Message]:
     found: list[Message] = []
+    history = History()
     while True:
         count = PAGE_SIZE if limit is None else min(limit - len(found), PAGE_SIZE)
-        page = await _call(engine, path, {**request, "count": count, "after": found[-1][name] if found else ""})
+        page = await _call(engine, path, {**request, "count": count, "after": found[-1][name] if found else ""}, history=history)
         found += page.get(field, ())
         if not page.get("more") or not page.get(field) or len(found) == limit:
             return found

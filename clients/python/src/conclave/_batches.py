@@ -11,20 +11,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from . import _limits
 from ._connections import ConnectionPool
 from ._errors import Rejected
-from ._http import Connection, NoAnswer, NotSent, describe
+from ._http import Connection, NoAnswer, NotSent, TooSlow, describe
 from ._runtime import now, spawn
 from ._wire import Message
 
-BATCH_CALLS_MAX = 256
-BATCH_BYTES_MAX = 256 << 10
-# Each lane has this many connections.
-CONNECTIONS = 2
-CONNECTIONS_WITHOUT_BATCHES = 16
-SMALL_BYTES_MAX = 8 << 10
-# A server counts as silent when an answer takes this many seconds. From then on it is checked at the interval.
-SILENCE_MIN = 0.2
+# An answer that is late is checked at this interval.
 SILENCE_CHECK_INTERVAL = 0.05
 
 
@@ -37,16 +31,27 @@ class Judge(NamedTuple):
     is_replaced_leader: Callable[[float], bool]
 
 
+@dataclass
+class Batching:
+    """What a client remembers of batches that were turned down. It outlasts the failover that may follow them."""
+
+    resumes_at: float = -math.inf
+
+    def pause(self) -> None:
+        self.resumes_at = now() + _limits.SINGLY_FOR
+
+
 @dataclass(eq=False, slots=True)
 class Call:
     path: str
     body: bytes
     headers: str
-    # The seconds for the answer, which count from the sending.
+    # For how many seconds the server may be silent once the call is sent.
     timeout: float
     send_by: float
     token: str = ""  # the one in the headers
     gives_back: bool = False  # It releases or completes something.
+    end_by: float = math.inf  # An exchange that advances goes on beyond the timeout, until this time.
     # This is called once, unless the call is cancelled. It is None from then on.
     on_end: "Callable[[Call, Message | Exception], None] | None" = None
     exchange: "_Exchange | None" = None
@@ -66,23 +71,29 @@ class Call:
 class _Exchange:
     """One request and its response."""
 
-    def __init__(self, connection: Connection, calls: list[Call], judge: Judge) -> None:
+    def __init__(self, connection: Connection, calls: list[Call], server: "Server") -> None:
         self._connection = connection
         self._calls = calls
-        self._judge = judge
-        self._sent_at = now()
+        self._server = server
+        self._judge = server.judge
+        self._sent_at = self._heard_at = now()
+        self._is_arriving = False
+        self._escort: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._is_connection_useful = True
         self._is_given_up = False
 
-    async def run(self, pool: ConnectionPool) -> bool:
+    async def run(self) -> bool:
         """Ends all calls and returns True, or returns False if a batch was not understood. After NoAnswer, it has ended them too."""
         calls, is_complete = self._calls, False
         try:
             for call in calls:
                 call.exchange = self
             if (timeout := min(call.timeout for call in calls)) < math.inf:
-                self._check_after(min(timeout, SILENCE_MIN))
+                self._check_after(min(timeout, _limits.SUSPECT_AFTER))
+                self._connection.report_bytes_to(self._on_bytes)
+                if (size := sum(len(call.body) for call in calls)) > _limits.SMALL_BYTES_MAX:
+                    self._escort = spawn(self._escort_upload(size, timeout))
             if len(calls) == 1:
                 self._on_answer(0, *await self._connection.post(calls[0].path, calls[0].body, calls[0].headers))
             elif refusal := await self._connection.post_batch(
@@ -91,7 +102,14 @@ class _Exchange:
                 if status in (404, 405, 501) or (status in (403, 413) and "code" not in message):
                     # A proxy may not have read the body.
                     self._is_connection_useful, is_complete = False, True
+                    self._server.batching.pause()
                     return False
+                if "code" not in message:
+                    # A proxy may have closed the route, but it may as well have passed the batch on.
+                    self._server.batching.pause()
+                    self._is_connection_useful, is_complete = False, True
+                    self._end_all(f"/v1/batch was answered with HTTP {status}; a proxy that closes this route must answer 403")
+                    return True
                 for index in range(len(calls)):
                     self._on_answer(index, status, message)
             elif self._has_open_calls():
@@ -107,10 +125,13 @@ class _Exchange:
         finally:
             for call in calls:
                 call.exchange = None
+            self._connection.report_bytes_to(None)
+            if self._escort:
+                self._escort.cancel()
             if self._timer:
                 self._timer.cancel()
             if is_complete and self._is_connection_useful:
-                pool.put_back(self._connection)
+                self._server.pool.put_back(self._connection)
             else:
                 self._connection.close()
 
@@ -139,16 +160,30 @@ class _Exchange:
         for call in self._calls:
             call.end(NoAnswer(why))
 
+    def _on_bytes(self) -> None:
+        self._heard_at, self._is_arriving = now(), True
+
+    async def _escort_upload(self, size: int, timeout: float) -> None:
+        """Kernels and proxies hide how far an upload has come. So it gets time by its size, for as long as its server answers."""
+        await asyncio.sleep(timeout / 3)
+        while not self._is_arriving and now() < self._sent_at + size / _limits.UPLOAD_RATE_MIN:
+            with contextlib.suppress(NoAnswer):
+                if await self._server.pool.identify(timeout):
+                    self._heard_at = now()
+            await asyncio.sleep(timeout / 3)
+
     def _check_after(self, seconds: float) -> None:
         self._timer = asyncio.get_running_loop().call_later(seconds, self._check)
 
     def _check(self) -> None:
         self._check_after(SILENCE_CHECK_INTERVAL)
-        waited = now() - self._sent_at
-        is_replaced = waited >= SILENCE_MIN and self._judge.is_replaced_leader(self._sent_at)
+        waited = now() - self._heard_at
+        is_replaced = waited >= _limits.SUSPECT_AFTER and self._judge.is_replaced_leader(self._heard_at)
         for call in self._calls:
             if is_replaced or waited >= call.timeout:
                 call.end(NoAnswer(describe(TimeoutError())))
+            elif now() >= max(call.end_by, self._sent_at + call.timeout):
+                call.end(TooSlow("the call was still under way when its time was up"))
         if not self._has_open_calls():
             self._connection.time_out()
 
@@ -169,7 +204,7 @@ class _Lane:
             self._start_sender()
 
     def _start_sender(self) -> None:
-        connections = CONNECTIONS if self._server.takes_batches else CONNECTIONS_WITHOUT_BATCHES
+        connections = _limits.LANE_CONNECTIONS if self._server.takes_batches else _limits.LANE_CONNECTIONS_WITHOUT_BATCHES
         if self._waiting and not self._is_gathering and self._senders < connections:
             spawn(self._send())
             self._senders += 1
@@ -186,8 +221,7 @@ class _Lane:
                 server.pool.put_back(connection)
                 return
             self._start_sender()
-            if not await _Exchange(connection, calls, server.judge).run(server.pool):
-                server.takes_batches = False
+            if not await _Exchange(connection, calls, server).run():
                 self._waiting.extendleft(reversed(calls))
         except Exception as error:
             # The waiting calls can still go to another server, whereas sending them to this one would leave them in doubt.
@@ -201,14 +235,14 @@ class _Lane:
 
     def _take_calls(self) -> list[Call]:
         calls: list[Call] = []
-        size, moment, calls_max = 0, now(), BATCH_CALLS_MAX if self._server.takes_batches else 1
+        size, moment, calls_max = 0, now(), _limits.BATCH_CALLS_MAX if self._server.takes_batches else 1
         while self._waiting and len(calls) < calls_max:
             call = self._waiting.popleft()
             if moment > call.send_by:
                 call.end(NotSent("it is still busy with this client's earlier calls"))
             if call.on_end:
                 size += len(call.body)
-                if calls and (size > BATCH_BYTES_MAX or call.headers != calls[0].headers):
+                if calls and (size > _limits.BATCH_BYTES_MAX or call.headers != calls[0].headers):
                     self._waiting.appendleft(call)
                     break
                 calls.append(call)
@@ -218,16 +252,20 @@ class _Lane:
 class Server:
     """The connections to one server, and the calls that wait for them."""
 
-    def __init__(self, pool: ConnectionPool, judge: Judge) -> None:
+    def __init__(self, pool: ConnectionPool, judge: Judge, batching: Batching) -> None:
         self.pool = pool
         self.endpoint = pool.endpoint
         self.judge = judge
-        self.takes_batches = True
+        self.batching = batching
         # Releases and completions must wait neither behind large values, nor behind writes that wait for their namespace's rate.
         self._small, self._large, self._giving_back = _Lane(self), _Lane(self), _Lane(self)
 
+    @property
+    def takes_batches(self) -> bool:
+        return now() >= self.batching.resumes_at
+
     def start(self, call: Call) -> None:
-        (self._large if len(call.body) > SMALL_BYTES_MAX else self._giving_back if call.gives_back else self._small).add(call)
+        (self._large if len(call.body) > _limits.SMALL_BYTES_MAX else self._giving_back if call.gives_back else self._small).add(call)
 
     async def post(self, call: Call, is_alone: bool) -> Message:
         """Raises Rejected or NoAnswer. A call that `is_alone` neither waits for others nor holds them up."""
@@ -249,4 +287,4 @@ class Server:
     async def _post_alone(self, call: Call) -> None:
         connection = await self.pool.take()
         with contextlib.suppress(NoAnswer):
-            await _Exchange(connection, [call], self.judge).run(self.pool)
+            await _Exchange(connection, [call], self).run()

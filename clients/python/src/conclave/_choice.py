@@ -11,22 +11,13 @@ import itertools
 import math
 from dataclasses import dataclass, field
 
+from . import _limits
 from ._connections import ConnectionPool, Dialer, cluster_in, identify
 from ._errors import Rejected
 from ._http import NoAnswer, NotSent
 from ._options import ClusterName, Endpoint
 from ._runtime import now, spawn
 from ._wire import Message
-
-# Once a server has answered, silent ones get only this many seconds, so that a dead machine delays a client little. If most
-# endpoints name one live cluster, all clients with this list choose alike, and the wait is shorter still.
-SILENCE_MAX = 0.5
-SILENCE_MAX_BESIDE_MAJORITY = 0.2
-SURVEY_INTERVAL_MIN = 0.2
-# An endpoint that was silent, or had no quorum while others had one, is skipped for this many seconds.
-SKIP_FOR = 1.0
-# The other servers are asked this often at most whether a silent one has been replaced as the leader.
-ASK_INTERVAL_MIN = 0.1
 
 
 @dataclass
@@ -83,13 +74,13 @@ class ClusterChoice:
         return _header_of(self._chosen) if self._is_made and not self._is_skipped(endpoint) else None
 
     def _is_skipped(self, endpoint: Endpoint) -> bool:
-        return endpoint in self._skipped and now() < self._surveyed_at + SKIP_FOR
+        return endpoint in self._skipped and now() < self._surveyed_at + _limits.SKIP_FOR
 
     def allows(self, cluster: ClusterName) -> bool:
         return self._chosen is None or self._chosen.matches(cluster)
 
     def on_wrong_cluster(self) -> None:
-        if len(self._options.endpoints) > 1 and now() >= self._surveyed_at + SURVEY_INTERVAL_MIN:
+        if len(self._options.endpoints) > 1 and now() >= self._surveyed_at + _limits.SURVEY_INTERVAL_MIN:
             self._start_survey()
 
     def is_replaced_leader(self, endpoint: Endpoint, silent_since: float) -> bool:
@@ -99,7 +90,7 @@ class ClusterChoice:
         if self._reported_at > silent_since and self._replaced_leader_id == self._voter_ids[endpoint]:
             return True
         # The questions become rarer, so that they add little to a cluster that is merely overloaded.
-        is_due = now() >= self._asked_at + max(ASK_INTERVAL_MIN, (self._asked_at - silent_since) / 4)
+        is_due = now() >= self._asked_at + max(_limits.INQUIRY_INTERVAL_MIN, (self._asked_at - silent_since) / 4)
         if is_due and (self._question is None or self._question.done()):
             self._asked_at = now()
             self._question = spawn(self._ask_for_replaced_leader(next(other for other in self._others if other != endpoint)))
@@ -151,7 +142,7 @@ class ClusterChoice:
             else:
                 has_majority = any(len(cluster.answers) > len(self._options.endpoints) // 2 for cluster in self._live_clusters(answers))
                 if not limit.expired():
-                    patience = SILENCE_MAX_BESIDE_MAJORITY if has_majority else SILENCE_MAX
+                    patience = _limits.SURVEY_SILENCE_BESIDE_MAJORITY if has_majority else _limits.SURVEY_SILENCE_MAX
                     limit.reschedule(min(limit.when() or math.inf, loop.time() + patience))
 
         with contextlib.suppress(TimeoutError):

@@ -3,15 +3,16 @@ import asyncio
 import contextlib
 import functools
 import math
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 
-from . import _reasons
-from ._batches import SILENCE_MIN, Call, Judge, Server
+from . import _limits, _reasons
+from ._batches import Batching, Call, Judge, Server
 from ._choice import ClusterChoice
 from ._connections import ConnectionPool, Dialer
 from ._errors import NotApplied, Rejected, Unknown
 from ._failover import Failover, Outage
-from ._http import NoAnswer, NotSent, body_of, header_lines
+from ._history import History, HistoryCheck
+from ._http import NoAnswer, NotSent, TooSlow, body_of, header_lines
 from ._log import log
 from ._members import Members
 from ._options import Endpoint, Options
@@ -24,8 +25,6 @@ CONCURRENT_CALLS_MAX = 256
 LOGIN_RETRY_DELAY = 1.0
 # A login that no call waits for is repeated less often.
 WRONG_PASSWORD_DELAY = 30.0
-# A server is probed before a write unless it has answered within this many seconds.
-PROBE_AFTER = 1.0
 
 TXN_PATH = "/v3/kv/txn"
 
@@ -48,6 +47,8 @@ class Cluster:
         self._choice = ClusterChoice(dialer)
         self._members = Members(dialer, self._choice, lambda: self._token)
         self._outage = Outage()
+        self._batching = Batching()
+        self._history_check = HistoryCheck(options.timeout / 3)
         self._failover = self.new_failover()
         self._trusted_until = 0.0
         # How long the current server has left calls unanswered that their callers then gave up, and up to when that is counted.
@@ -64,9 +65,10 @@ class Cluster:
 
     def _server_at(self, pool: ConnectionPool) -> Server:
         return Server(pool, Judge(functools.partial(self._refusal, pool),
-                                  functools.partial(self._choice.is_replaced_leader, pool.endpoint)))
+                                  functools.partial(self._choice.is_replaced_leader, pool.endpoint)), self._batching)
 
-    async def call(self, path: str, request: Message, *, is_read: bool, is_idempotent: bool = False, gives_back: bool = False) -> Message:
+    async def call(self, path: str, request: Message, *, is_read: bool, is_idempotent: bool = False, gives_back: bool = False,
+                   history: History | None = None) -> Message:
         """Makes a call on any server. A write is repeated only if it is idempotent or certainly had no effect."""
         deadline = now() + self.options.timeout
         doubt = None
@@ -79,8 +81,8 @@ class Cluster:
                 # The last attempt gets a fair time too. Otherwise it would hide the real cause, or leave a write in doubt.
                 timeout = max(self.options.timeout / 3, 0 if is_repeatable else deadline - now())
                 try:
-                    response = await self._attempt(server, TXN_PATH if is_probe else path, {} if is_probe else request, timeout,
-                                                   gives_back)
+                    response = await self._attempt(server, self.post(server, TXN_PATH if is_probe else path, {} if is_probe else request,
+                                                                     timeout, gives_back=gives_back, end_by=deadline, history=history))
                 except (NoAnswer, Rejected) as error:
                     if isinstance(error, Rejected) and error.reason == _ANSWER_TOO_LARGE:
                         # A read has the same reason as a range that is too large. Rejected would say that a write had no effect.
@@ -90,24 +92,26 @@ class Cluster:
                         raise
                     self._trusted_until = 0
                     delay = self._failover.on_failure(server, error)
+                    if is_read and isinstance(error, TooSlow):
+                        raise NotApplied("TIMED_OUT", f"{server.endpoint}: {error}") from None
                     if not (is_read or is_probe or isinstance(error, NotSent | Rejected)):
                         doubt = Unknown("UNKNOWN_OUTCOME", f"the write may have been applied: {server.endpoint}: {error}")
                         if not is_idempotent:
                             break
                     await asyncio.sleep(delay)
                 else:
-                    self._trusted_until = now() + PROBE_AFTER
+                    self._trusted_until = now() + _limits.PROBE_AFTER
                     if not is_probe:
                         self._failover.on_success()
                         return response
         raise doubt or NotApplied(self._failover.reason(), self._failover.trouble())
 
-    async def _attempt(self, server: Server, path: str, request: Message, timeout: float, gives_back: bool) -> Message:
+    async def _attempt(self, server: Server, answer: Awaitable[Message]) -> Message:
         """A caller's own deadline may be shorter than any attempt. Its wait still counts, or every call would go to a silent server."""
         started_at = now()
         was_given_up = False
         try:
-            return await self.post(server, path, request, timeout, gives_back=gives_back)
+            return await answer
         except asyncio.CancelledError:
             was_given_up = True
             raise
@@ -119,20 +123,20 @@ class Cluster:
         """None stands for an attempt that has ended by itself, and so has said all there is to say about the server."""
         self._silence = 0.0 if seconds is None else self._silence + seconds
         self._silence_counted_until = now()
-        if self._silence >= SILENCE_MIN:
+        if self._silence >= _limits.SUSPECT_AFTER:
             self._silence = self._trusted_until = 0.0
             self._failover.on_failure(self._failover.server, TimeoutError())
 
     async def post(self, server: Server, path: str, request: Message, timeout: float, is_alone: bool = False,
-                   gives_back: bool = False) -> Message:
+                   gives_back: bool = False, end_by: float = math.inf, history: History | None = None) -> Message:
         """Makes a call on one server. Raises Rejected or NoAnswer. A call that `is_alone` shares no request, and waits for none."""
         token = await self._current_token(server)
         try:
-            return await self._post(server, path, request, token, timeout, is_alone, gives_back)
+            return await self._post(server, path, request, token, timeout, is_alone, gives_back, end_by, history)
         except Rejected as error:
             if not self._should_log_in_again(token, error):
                 raise
-        return await self._post(server, path, request, await self._current_token(server), timeout, is_alone, gives_back)
+        return await self._post(server, path, request, await self._current_token(server), timeout, is_alone, gives_back, end_by, history)
 
     def prepare(self, server: Server, path: str, request: Message, timeout: float) -> Call | None:
         """Returns a call for Server.start(), which saves the task that post() needs. Returns None while a login or a survey is due."""
@@ -144,12 +148,14 @@ class Cluster:
         return self._should_log_in_again(call.token, error)
 
     async def stream(self, server: Server, path: str, *requests: Message, on_token: Callable[[str], None] = lambda _: None,
-                     requires_leader: bool = False) -> AsyncGenerator[Message, None]:
+                     requires_leader: bool = False, history: History | None = None,
+                     on_bytes: Callable[[], None] | None = None) -> AsyncGenerator[Message, None]:
         """Yields the messages of a stream from one server. It always ends by raising Rejected or NoAnswer."""
         token = await self._current_token(server)
         on_token(token)
-        headers = header_lines(token, await self._cluster_for(server), requires_leader)
+        headers = header_lines(token, await self._cluster_for(server, history), requires_leader)
         connection = await server.pool.take()
+        connection.report_bytes_to(on_bytes)
         try:
             async with contextlib.aclosing(connection.stream(path, b"".join(map(body_of, requests)), headers)) as lines:
                 async for status, line in lines:
@@ -157,7 +163,7 @@ class Cluster:
                         raise self._refusal(server.pool, path, status, line)
                     if "cancel_reason" in line["result"]:
                         raise _error_of_watch(line["result"]["cancel_reason"])
-                    self._members.on_answer(server.pool)
+                    self._on_answer(server, history)
                     yield line["result"]
         except Rejected as error:
             if not self._should_log_in_again(token, error):
@@ -239,7 +245,16 @@ class Cluster:
         else:
             del self._logins[endpoint]
 
-    async def _cluster_for(self, server: Server) -> str:
+    def _on_answer(self, server: Server, history: History | None) -> None:
+        self._members.on_answer(server.pool)
+        if history:
+            history.has_begun = True
+
+    async def _cluster_for(self, server: Server, history: History | None) -> str:
+        chosen = await self._chosen_for(server)
+        return await self._history_check.header_for(history, server.pool, chosen) if history else chosen
+
+    async def _chosen_for(self, server: Server) -> str:
         if (cluster := self._cluster_if_settled(server)) is not None:
             return cluster
         if server.pool.learned_from:
@@ -252,16 +267,18 @@ class Cluster:
         return self._choice.header_if_settled(server.endpoint)
 
     async def _post(self, server: Server, path: str, request: Message, token: str, timeout: float, is_alone: bool,
-                    gives_back: bool = False) -> Message:
-        call = _call_of(path, request, token, await self._cluster_for(server), timeout)
-        call.gives_back = gives_back
+                    gives_back: bool = False, end_by: float = math.inf, history: History | None = None) -> Message:
+        call = _call_of(path, request, token, await self._cluster_for(server, history), timeout)
+        # A renewal that trickles in is worth nothing, and another server may be quicker.
+        call.gives_back, call.end_by = gives_back, -math.inf if is_alone else end_by
         response = await server.post(call, is_alone)
-        self._members.on_answer(server.pool)
+        self._on_answer(server, history)
         return response
 
     def _refusal(self, pool: ConnectionPool, path: str, status: int, response: Message) -> Rejected | NoAnswer:
         error = _error_of(path, status, response)
         if isinstance(error, Rejected) and error.reason == "WRONG_CLUSTER":
+            self._history_check.on_wrong_cluster()
             if not pool.learned_from:
                 self._choice.on_wrong_cluster()
             return NotSent(error.message)

@@ -8,6 +8,7 @@ import ssl
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
+from . import _limits
 from ._http import Connection, NoAnswer, NotSent, Receiver, describe
 from ._options import ClusterName, Endpoint, Options
 from ._replies import Reply
@@ -84,7 +85,9 @@ class Dialer:
         except BaseException:
             opened.close()
             raise
-        transport, receiver = await loop.create_connection(Receiver, sock=opened, ssl=tls, server_hostname=endpoint.host if tls else None)
+        # A final dot is only for the resolver. No certificate has one.
+        name = endpoint.host.removesuffix(".") if tls else None
+        transport, receiver = await loop.create_connection(Receiver, sock=opened, ssl=tls, server_hostname=name)
         return Connection(endpoint, receiver.reader, transport)
 
 
@@ -117,12 +120,26 @@ class ConnectionPool:
                 *others, last = [self.address] if self.address else await self._dialer.resolve(self.endpoint)
                 for address in others:
                     try:
-                        return await self._connect(address)
+                        return await self._connect(address, min(_limits.ADDRESS_PATIENCE, self._dialer.options.attempt_timeout / 2))
                     except (OSError, NoAnswer):
                         continue
-                return await self._connect(last)
+                return await self._connect(last, None if self.address else self._connect_timeout)
         except (OSError, NoAnswer) as error:
             raise NotSent(describe(error)) from error
+
+    async def identify(self, timeout: float) -> Message | None:
+        """Asks on a connection that nothing else is using. Raises NoAnswer."""
+        connection = await self.take()
+        try:
+            async with asyncio.timeout(timeout):
+                answer = await identify(connection)
+        except BaseException as error:
+            connection.close()
+            if isinstance(error, TimeoutError):
+                raise NoAnswer(describe(error)) from None
+            raise
+        self.put_back(connection)
+        return answer
 
     def put_back(self, connection: Connection) -> None:
         if self._is_closed:
@@ -135,8 +152,8 @@ class ConnectionPool:
         while self._idle:
             self._idle.pop().close()
 
-    async def _connect(self, address: Address) -> Connection:
-        connection = await self._dialer.connect(self.endpoint, address, None if self.address else self._connect_timeout)
+    async def _connect(self, address: Address, timeout: float | None) -> Connection:
+        connection = await self._dialer.connect(self.endpoint, address, timeout)
         try:
             if self.learned_from and cluster_in(await identify(connection)) != self.learned_from:
                 raise NotSent("this learned address no longer belongs to the cluster")

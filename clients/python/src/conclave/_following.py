@@ -10,6 +10,7 @@ from . import _reasons
 from ._batches import Server
 from ._engine import Engine
 from ._errors import Rejected
+from ._history import History
 from ._http import NoAnswer
 from ._runtime import spawn
 from ._wire import Message
@@ -26,6 +27,8 @@ class Follower(abc.ABC):
         self._engine = engine
         self._failover = engine.cluster.new_failover()
         self._task: asyncio.Task[None] | None = None
+        self._history = History()
+        self._silence: asyncio.Timeout | None = None  # of the current stream
         self._is_stopped = False
         self._changed = asyncio.Event()
 
@@ -36,6 +39,21 @@ class Follower(abc.ABC):
     @abc.abstractmethod
     def _on_message(self, message: Message) -> None:
         """Handles a message of the stream."""
+
+    @abc.abstractmethod
+    def _start_over(self) -> bool:
+        """Forgets its place, because the cluster has another history now. Returns false if it must end instead."""
+
+    async def _ask(self, server: Server, path: str, request: Message) -> Message:
+        return await self._engine.cluster.post(server, path, request, self._engine.options.timeout / 3, history=self._history)
+
+    def _listen(self, server: Server, path: str, *requests: Message, requires_leader: bool = False) -> AsyncGenerator[Message, None]:
+        return self._engine.cluster.stream(server, path, *requests, requires_leader=requires_leader, history=self._history,
+                                           on_bytes=self._on_bytes)
+
+    def _on_bytes(self) -> None:
+        if self._silence and self._silence.when() is not None and not self._silence.expired():
+            self._silence.reschedule(asyncio.get_running_loop().time() + self._engine.options.timeout)
 
     def _expects_first_message(self) -> bool:
         return True
@@ -76,7 +94,9 @@ class Follower(abc.ABC):
             try:
                 await self._read(server)
             except (NoAnswer, TimeoutError, Rejected) as error:
-                if isinstance(error, Rejected) and error.reason not in _reasons.SERVER_TROUBLE:
+                if isinstance(error, Rejected) and error.reason == "PLACE_UNKNOWN" and self._start_over():
+                    self._history = History()
+                elif isinstance(error, Rejected) and error.reason not in _reasons.SERVER_TROUBLE:
                     raise
                 await asyncio.sleep(self._failover.on_failure(server, error))
 
@@ -86,6 +106,7 @@ class Follower(abc.ABC):
         messages = await self._open(server)
         try:
             async with asyncio.timeout(timeout) as silence, contextlib.aclosing(messages):
+                self._silence = silence
                 async for message in messages:
                     is_answer_due = False
                     self._failover.on_success()

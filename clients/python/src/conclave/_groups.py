@@ -148,12 +148,16 @@ class GroupWatch(Follower):
         self._last_members = dict(self._members)
         return View(self._number, tuple(self._members[name] for name in sorted(self._members)))
 
+    def _start_over(self) -> bool:
+        self._number = 0
+        return True
+
     def _expects_first_message(self) -> bool:
         return not self._number
 
     async def _open(self, server: Server) -> AsyncGenerator[Message, None]:
         self._parts = []
-        return self._engine.cluster.stream(server, "/v1/group/watch", {"group": self._group, "number": self._number})
+        return self._listen(server, "/v1/group/watch", {"group": self._group, "number": self._number})
 
     def _on_message(self, message: Message) -> None:
         self._parts.append(message)

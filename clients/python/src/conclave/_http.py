@@ -9,14 +9,15 @@ import ssl
 from collections.abc import AsyncGenerator, Callable
 from typing import NamedTuple
 
+from . import _limits
 from ._options import Endpoint
 from ._runtime import now
 from ._wire import Message
 
 # A server's JSON responses stay far below this size.
 BODY_BYTES_MAX = 64 << 20
-# Servers close a connection that is idle for a minute. A request that raced with that would have an unknown outcome.
-IDLE_SECONDS_MAX = 30
+# Responses that only inform, such as 103, may come before the real one.
+HEADS_MAX = 16
 
 _to_json = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 _READ_ERRORS = (OSError, EOFError, ValueError, RecursionError, asyncio.LimitOverrunError)
@@ -30,17 +31,26 @@ class NotSent(NoAnswer):
     """The request never left this process, or never reached its cluster."""
 
 
+class TooSlow(NoAnswer):
+    """The call was still advancing when its caller's time was up."""
+
+
 class Head(NamedTuple):
     status: int
-    length: int | None  # This is None if the body is chunked.
+    length: int | None  # This is None if the body is chunked, or ends with the connection.
+    is_chunked: bool
     keeps_alive: bool
+
+
+class Reader(asyncio.StreamReader):
+    on_bytes: Callable[[], None] | None = None
 
 
 class Receiver(asyncio.BufferedProtocol):
     """Receives into a buffer of its own. asyncio's streams allocate 256 KiB for each read, which costs more than the read."""
 
     def __init__(self) -> None:
-        self.reader = asyncio.StreamReader()
+        self.reader = Reader()
         self._buffer = memoryview(bytearray(16 << 10))
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -51,6 +61,8 @@ class Receiver(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         self.reader.feed_data(self._buffer[:nbytes])
+        if self.reader.on_bytes:
+            self.reader.on_bytes()
 
     def eof_received(self) -> None:
         self.reader.feed_eof()
@@ -64,16 +76,21 @@ class Receiver(asyncio.BufferedProtocol):
 
 
 class Connection:
-    def __init__(self, endpoint: Endpoint, reader: asyncio.StreamReader, transport: asyncio.WriteTransport) -> None:
+    def __init__(self, endpoint: Endpoint, reader: Reader, transport: asyncio.WriteTransport) -> None:
         self._host = str(endpoint)
         self._reader = reader
         self._transport = transport
         self._used_at = now()
 
     def is_reusable(self) -> bool:
-        return not self._reader.at_eof() and not self._transport.is_closing() and now() - self._used_at < IDLE_SECONDS_MAX
+        return not self._reader.at_eof() and not self._transport.is_closing() and now() - self._used_at < _limits.IDLE_MAX
+
+    def report_bytes_to(self, on_bytes: Callable[[], None] | None) -> None:
+        """Each byte is a sign of life, because a large message can take long."""
+        self._reader.on_bytes = on_bytes
 
     def close(self) -> None:
+        self._reader.on_bytes = None
         self._transport.abort()
 
     def time_out(self) -> None:
@@ -128,14 +145,17 @@ class Connection:
         self._used_at = now()
         self._transport.write(f"POST {path} HTTP/1.1\r\nHost: {self._host}\r\n{headers}Content-Type: application/json\r\n"
                               f"Content-Length: {len(body)}\r\n\r\n".encode() + body)
-        return _parse_head(await self._reader.readuntil(b"\r\n\r\n"))
+        for _ in range(HEADS_MAX):
+            if (head := _parse_head(await self._reader.readuntil(b"\r\n\r\n"))).status >= 200:
+                return head
+        raise ValueError("it only informs, and never answers")
 
     async def _read_lines(self, head: Head) -> AsyncGenerator[list[bytes], None]:
         """Yields the whole lines of each piece of the body."""
         rest, left = bytearray(), head.length
         while left != 0:
             if left is None:
-                if not (piece := await self._read_chunk(BODY_BYTES_MAX - len(rest))):
+                if not (piece := await self._read_piece(head, BODY_BYTES_MAX - len(rest))):
                     return
             elif piece := await self._reader.read(left):
                 left -= len(piece)
@@ -152,9 +172,17 @@ class Connection:
         if head.length is not None:
             return await self._reader.readexactly(head.length)
         body = bytearray()
-        while chunk := await self._read_chunk(BODY_BYTES_MAX - len(body)):
+        while chunk := await self._read_piece(head, BODY_BYTES_MAX - len(body)):
             body += chunk
         return bytes(body)
+
+    async def _read_piece(self, head: Head, size_max: int) -> bytes:
+        """Reads on in a body of unknown length, and returns nothing at its end."""
+        if head.is_chunked:
+            return await self._read_chunk(size_max)
+        if size_max <= 0:
+            raise ValueError("the body is too large")
+        return await self._reader.read(size_max)
 
     async def _read_chunk(self, size_max: int) -> bytes:
         size = int((await self._reader.readuntil(b"\r\n")).partition(b";")[0], 16)
@@ -204,10 +232,12 @@ def _parse_head(head: bytes) -> Head:
     if not first.startswith(b"http/1."):
         raise ValueError("it is not HTTP/1.1")
     fields = {name: value.strip() for name, _, value in (line.partition(b":") for line in lines)}
-    length = None if b"chunked" in fields.get(b"transfer-encoding", b"") else int(fields.get(b"content-length", 0))
+    status, is_chunked = int(first[9:12]), b"chunked" in fields.get(b"transfer-encoding", b"")
+    length = None if is_chunked or b"content-length" not in fields else int(fields[b"content-length"])
     if not 0 <= (length or 0) <= BODY_BYTES_MAX:
         raise ValueError("the body is too large")
-    return Head(int(first[9:12]), length, fields.get(b"connection") != b"close")
+    keeps_alive = first.startswith(b"http/1.1") and b"close" not in fields.get(b"connection", b"") and (is_chunked or length is not None)
+    return Head(status, 0 if status in (204, 304) else length, is_chunked, keeps_alive)
 
 
 def _parse_body(status: int, body: bytes) -> Message:

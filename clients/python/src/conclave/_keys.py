@@ -4,19 +4,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
+from . import _limits
 from ._cluster import TXN_PATH
 from ._engine import Engine
 from ._errors import Lost, NotApplied, Rejected
 from ._grant import Grant
+from ._history import History
+from ._runtime import now
 from ._wire import Key, Message, Value, as_bytes, bytes_field, encode, int_field
 
 RANGE_PATH = "/v3/kv/range"
-# A prefix is read in pages of about this many bytes. The first has few keys, because the size of their values is unknown.
-PAGE_BYTES = 1 << 20
-FIRST_PAGE_KEYS = 64
-PAGE_KEYS_MAX = 2000
-# A read begins again this often if its revision is compacted between two pages.
-READ_RESTARTS = 2
 
 
 @dataclass(frozen=True)
@@ -126,23 +123,25 @@ async def read_range(engine: Engine, keys: Message) -> Listing:
     # Work that is ending after close() may still read.
     if not engine.activities:
         engine.check_open()
-    for _ in range(1 + READ_RESTARTS):
+    for _ in range(_limits.PREFIX_READS_MAX):
         try:
             return await _read_pages(engine, keys)
         except Rejected as error:
-            if error.reason != "GRPC_11":  # OUT_OF_RANGE
+            if error.reason not in ("GRPC_11", "PLACE_UNKNOWN"):  # The first is OUT_OF_RANGE.
                 raise
     raise NotApplied("COMPACTED", "the keys cannot be read at one revision, because the history is compacted faster than they are read")
 
 
 async def _read_pages(engine: Engine, keys: Message) -> Listing:
     found: list[KeyValue] = []
-    request = {**keys, "limit": FIRST_PAGE_KEYS, "revision": 0}
+    request = {**keys, "limit": _limits.FIRST_PAGE_KEYS, "revision": 0}
+    history = History()
     while True:
+        asked_at = now()
         try:
-            page = await engine.cluster.call(RANGE_PATH, request, is_read=True)
-        except Rejected as error:
-            if error.reason != "GRPC_8" or request["limit"] == 1:  # The answer is too large.
+            page = await engine.cluster.call(RANGE_PATH, request, is_read=True, history=history)
+        except (Rejected, NotApplied) as error:
+            if error.reason not in ("GRPC_8", "TIMED_OUT") or request["limit"] == 1:  # It is too large for the server or the link.
                 raise
             request["limit"] = max(request["limit"] // 8, 1)
             continue
@@ -151,8 +150,9 @@ async def _read_pages(engine: Engine, keys: Message) -> Listing:
         found += read
         if not page.get("more") or not read:
             return Listing(tuple(found), request["revision"])
-        fitting = PAGE_BYTES * len(read) // sum(len(each.key) + len(each.value) for each in read)
-        request |= {"key": encode(read[-1].key + b"\0"), "limit": max(min(fitting, 4 * len(read), PAGE_KEYS_MAX), 1)}
+        fitting = _limits.PAGE_BYTES * len(read) // sum(len(each.key) + len(each.value) for each in read)
+        timely = int(len(read) * engine.options.timeout / 3 / max(now() - asked_at, 1e-6))
+        request |= {"key": encode(read[-1].key + b"\0"), "limit": max(min(fitting, timely, 4 * len(read), _limits.PAGE_KEYS_MAX), 1)}
 
 
 def refusal_by_guard(guard: Grant) -> Lost:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from . import _reasons
-from ._limits import SEQUENCE_WINDOW
+from ._limits import SEQUENCE_WINDOW, STUCK_RELEASE_RENEWALS
 from ._wire import Message, int_field
 
 RETRY_DELAY = 0.2
@@ -27,6 +27,8 @@ REFUSALS_IN_DOUBT = 5
 # Abandoning one of these operations would block others for as long as the session lives. They are retried after any
 # error, unless it shows that there is nothing to give back.
 GIVING_BACK = ("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed")
+# These neither claim nor give back, and so may be left in doubt. A worker's new capacity is part of giving back.
+DROPPABLE = ("enqueue", "enqueue_many", "update")
 
 Outcome = Literal["done", "rejected", "not applied", "outcome unknown", "lost", "cancelled"]
 # A claim is on the name of a lock or election with an empty member, or on a group with the name of a member.
@@ -127,6 +129,10 @@ class Operations:
         self._claims: dict[ClaimName, deque[Operation]] = {}
         self._deadlines: list[tuple[float, int, Operation]] = []
         self._tie_breakers = itertools.count()
+        # The oldest release without any answer, and since when and how often renewals have overtaken it.
+        self._overtaken: Operation | None = None
+        self._overtaken_since = 0.0
+        self._overtakings = 0
 
     # ---- Starting and withdrawing ----
 
@@ -184,6 +190,13 @@ class Operations:
         if operation.stage is not Stage.READY or operation.attempts_in_doubt or operation.kind in GIVING_BACK:
             return False
         self._finish(operation, "not applied", "TIMED_OUT")
+        return True
+
+    def drop(self, operation: Operation) -> bool:
+        """Ends an operation in doubt whose caller has gone, before its number holds up the session. Returns whether it could."""
+        if operation.stage is Stage.FINISHED or operation.kind not in DROPPABLE:
+            return False
+        self._finish(operation, "outcome unknown", "TIMED_OUT")
         return True
 
     def _withdraw(self, claim: Operation, kind: str, body: Message) -> Operation:
@@ -269,6 +282,8 @@ class Operations:
         if operation is None:
             return
         operation.attempts_in_doubt -= 1
+        if operation is self._overtaken:
+            self._overtaken = None
         if reason in _reasons.TRANSIENT or (operation.kind in GIVING_BACK and reason not in _reasons.NOTHING_TO_GIVE_BACK):
             self._retry_later(now, operation, reason, message)
         elif reason == "NOT_MEMBER" and operation.target:
@@ -390,6 +405,18 @@ class Operations:
             line.clear()
 
     # ---- Time ----
+
+    def is_release_stuck(self, now: float, ttl: float) -> bool:
+        """Notes a renewal, and returns whether renewals have overtaken one unanswered release for a whole TTL."""
+        oldest = next((each for each in itertools.chain(self._unanswered.values(), self._giving_back) if each.kind in GIVING_BACK), None)
+        if oldest is not self._overtaken:
+            self._overtaken, self._overtaken_since, self._overtakings = oldest, now, 0
+        self._overtakings += 1
+        return oldest is not None and self._overtakings >= STUCK_RELEASE_RENEWALS and now >= self._overtaken_since + ttl
+
+    def on_new_assignments(self) -> None:
+        """Answers may wait behind these, which can be large."""
+        self._overtaken = None
 
     def _set_deadline(self, claim: Operation, deadline: float) -> None:
         claim.deadline = deadline

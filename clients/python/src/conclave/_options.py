@@ -72,7 +72,7 @@ class Options:
     @property
     def attempt_timeout(self) -> float:
         """A server that is silent for this long is given up for the next one."""
-        return min(max(self.ttl / 3, 0.2), 5.0)
+        return min(max(self.ttl / 3, 0.2), _limits.ATTEMPT_TIMEOUT_MAX)
 
 
 def read_options(endpoints: Endpoints, arguments: Arguments) -> Options:

@@ -21,12 +21,8 @@ from ._runtime import Alarm, Patience, now, recoverables, spawn
 from ._session_core import SessionCore
 from ._wire import Message, encode, shorten
 
-# Servers send a heartbeat every 10 seconds, so an event stream that is silent for this long is dead.
-SILENCE_MAX = 25.0
 # The event loop's timers stand still while the machine is suspended, so the clock is read at least this often.
 TIMER_INTERVAL_MAX = 1.0
-# Behind a load balancer, a call tries this many connections to find the server that has the event stream.
-CONNECTION_TRIES = 32
 
 _SERVICES = {"session": ("open", "keep_alive", "close", "cancel"), "lock": ("acquire", "release"), "election": ("campaign", "resign"),
              "group": ("join", "update", "leave"), "pool": ("serve", "stop_serving", "give_back"),
@@ -46,11 +42,9 @@ class Session:
         self._loop = asyncio.get_running_loop()
         self._secret = encode(secrets.token_bytes(16))
         self._failover = cluster.new_failover()
-        self._calls: set[asyncio.Task[None] | Call] = set()
+        self._calls: dict[asyncio.Task[None] | Call, int] = {}  # with their sequence numbers
         self.patience = Patience(cluster.options.timeout)
         self._results: dict[Operation, asyncio.Future[Ended]] = {}
-        # Nobody waits for these operations any more, so they end as soon as that is certain to have had no effect.
-        self._unwanted: set[Operation] = set()
         # Requests to release that arrived before the application had its grant.
         self._release_requests: dict[Operation, str] = {}
         self._changed = asyncio.Event()
@@ -70,24 +64,22 @@ class Session:
         return result
 
     async def perform(self, kind: str, body: Message) -> Message:
-        """Returns the answer to an operation. If its outcome is unknown at the timeout, it continues in the background."""
+        """Returns the answer to an operation. One that is still in doubt when its caller goes is dropped."""
         operation = self.operations.submit(kind, body)
         result = self.start(operation)
         try:
             await self.patience.wait_for(result)
-        except asyncio.CancelledError:
-            # Otherwise the calls that a full quota refuses would pile up without a limit, and all take effect much later.
-            self._unwanted.add(operation)
-            self._advance_soon()
+            # An attempt that follows refusals is answered in a moment, and is the only thing that leaves the outcome open.
+            give_up_at = now() + (2 * RETRY_DELAY if operation.last_refusal else 0)
+            while not result.done():
+                if self.operations.abandon(operation):
+                    self._advance()
+                elif now() >= give_up_at:
+                    raise Unknown("TIMED_OUT", operation.last_refusal or self._failover.trouble())
+                await asyncio.wait([result], timeout=RETRY_DELAY / 20)
+        except (asyncio.CancelledError, Unknown):
+            self._drop(operation)
             raise
-        # An attempt that follows refusals is answered in a moment, and is the only thing that leaves the outcome open.
-        give_up_at = now() + (2 * RETRY_DELAY if operation.last_refusal else 0)
-        while not result.done():
-            if self.operations.abandon(operation):
-                self._advance()
-            elif now() >= give_up_at:
-                raise Unknown("TIMED_OUT", operation.last_refusal or self._failover.trouble())
-            await asyncio.wait([result], timeout=RETRY_DELAY / 20)
         ended = result.result()
         if ended.outcome != "done":
             raise self.error_of(ended)
@@ -171,8 +163,6 @@ class Session:
         self._is_advance_due = False
         moment = now()
         self.core.tick(moment)
-        if self._unwanted:
-            self._unwanted = {each for each in self._unwanted if each.stage is not Stage.FINISHED and not self.operations.abandon(each)}
         for request in self.core.take_requests(moment):
             self._start_call(request)
         self._dispatch_events()
@@ -238,11 +228,11 @@ class Session:
             self._start_task(request)
         else:
             call.on_end, call.gives_back = functools.partial(self._on_result, request), request.kind in GIVING_BACK
-            self._calls.add(call)
+            self._calls[call] = request.sequence
             server.start(call)
 
     def _on_result(self, request: Request, call: Call, result: Message | Exception) -> None:
-        self._calls.discard(call)
+        self._calls.pop(call, None)
         if isinstance(result, Rejected) and (result.reason == "NOT_ATTACHED" or self._cluster.needs_login(call, result)):
             self._start_task(request)
         elif isinstance(result, Exception):
@@ -257,11 +247,11 @@ class Session:
 
     def _start_task(self, request: Request) -> None:
         task = self._loop.create_task(self._send(request))
-        self._calls.add(task)
+        self._calls[task] = request.sequence
         task.add_done_callback(self._on_call_ended)
 
     def _on_call_ended(self, call: asyncio.Task[None]) -> None:
-        self._calls.discard(call)
+        self._calls.pop(call, None)
         if not call.cancelled():
             call.result()  # An unexpected error starts the recovery now, and not when the task is collected.
 
@@ -270,7 +260,15 @@ class Session:
         for call in self._calls:
             call.cancel()
         # The tasks stay until they have ended, because the event loop refers to them only weakly.
-        self._calls = {call for call in self._calls if not isinstance(call, Call)}
+        self._calls = {call: 0 for call in self._calls if not isinstance(call, Call)}
+
+    def _drop(self, operation: Operation) -> None:
+        if not self.operations.abandon(operation) and self.operations.drop(operation):
+            for call in [call for call, sequence in self._calls.items() if sequence and sequence == operation.sequence]:
+                call.cancel()
+                if isinstance(call, Call):
+                    del self._calls[call]
+        self._advance_soon()
 
     def _fail_over(self, error: Exception) -> None:
         self._abandon_calls()
@@ -323,14 +321,21 @@ class Session:
 
     async def _read_events(self, request: Request) -> None:
         attach = {"session": self.core.id, "attach": {"secret": self._secret, **request.body}}
-        events = self._cluster.stream(self._failover.server, "/v1/session/attach", attach, on_token=self._on_stream_token)
+
+        def on_bytes() -> None:
+            if not silence.expired():
+                patience = _limits.EVENT_SILENCE_MAX if self.core.is_attached else self._cluster.options.attempt_timeout
+                silence.reschedule(self._loop.time() + patience)
+
+        events = self._cluster.stream(self._failover.server, "/v1/session/attach", attach, on_token=self._on_stream_token,
+                                      on_bytes=on_bytes)
         async with asyncio.timeout(self._cluster.options.attempt_timeout) as silence, contextlib.aclosing(events):
             async for event in events:
                 self.core.on_event(now(), event)
                 if "ended" in event:
                     raise NoAnswer("it has sent the session away")
-                if self.core.is_attached:
-                    silence.reschedule(self._loop.time() + SILENCE_MAX)
+                if "attached" in event:
+                    on_bytes()
                 self._advance()
 
     def _on_stream_token(self, token: str) -> None:
@@ -374,7 +379,7 @@ class Session:
     async def _post(self, kind: str, body: Message, may_wait: bool = False) -> Message:
         timeout = math.inf if may_wait else self._cluster.options.attempt_timeout
         is_alone = may_wait or kind in ("open", "keep_alive", "close")
-        tries_left = CONNECTION_TRIES
+        tries_left = _limits.CONNECTION_TRIES
         while True:
             tries_left -= 1
             try:

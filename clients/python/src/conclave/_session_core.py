@@ -96,6 +96,9 @@ class SessionCore:
             # The TTL counts from the sending, because the server cannot have renewed the session any earlier.
             self.safe_until = max(self.safe_until, sent_at + self.ttl)
             self.state = "safe" if now < self.safe_until else "jeopardy"
+            # Only expiry can free that claim. Closing would hand the others on before their work has stopped.
+            if self.operations.is_release_stuck(now, self.ttl):
+                self._end("expired", "JEOPARDY", "the session was given up, because a release got no answer for a whole TTL")
 
     def on_renewal_refused(self, now: float, reason: str, message: str) -> None:
         if reason in _reasons.SESSION_END:
@@ -136,6 +139,8 @@ class SessionCore:
                 self._end("expired", "SESSION_EXPIRED", "the session has ended", is_confirmed=True)
         elif "items" in response:
             items = response["items"]
+            if not items.get("whole"):
+                self.operations.on_new_assignments()
             for part in ("yours", "wanted"):
                 items[part] = self._partial_items.get(part, []) + items.get(part, [])
             self._partial_items = items if items.get("more") else {}

@@ -47,9 +47,11 @@ class KeyWatch(Feed[Change]):
         if not await self._wait_until(lambda: self._is_established):
             raise closed_error()
 
+    def _start_over(self) -> bool:
+        return False
+
     async def _open(self, server: Server) -> AsyncGenerator[Message, None]:
-        cluster = self._engine.cluster
-        read = await cluster.post(server, RANGE_PATH, {"key": self._range["key"], "count_only": True}, self._engine.options.timeout / 3)
+        read = await self._ask(server, RANGE_PATH, {"key": self._range["key"], "count_only": True})
         revision, cluster_id = int_field(read["header"], "revision"), read["header"].get("cluster_id")
         if self._revision is None:
             self._revision = revision
@@ -59,7 +61,7 @@ class KeyWatch(Feed[Change]):
         self._cluster_id, self._to_skip = cluster_id, self._reported_in_part
         create = {**self._range, "start_revision": self._revision + 1, "fragment": True, "progress_notify": True}
         # Without reports of progress, a watch of quiet keys would fall behind the compaction.
-        return cluster.stream(server, "/v3/watch", {"create_request": create}, {"progress_request": {}}, requires_leader=True)
+        return self._listen(server, "/v3/watch", {"create_request": create}, {"progress_request": {}}, requires_leader=True)
 
     def _on_message(self, message: Message) -> None:
         assert self._revision is not None
@@ -92,10 +94,13 @@ class ElectionWatch(Feed[Leader | None]):
         self._request = {"name": checked_name(name)}
         self._last: list[Leader | None] = []
 
+    def _start_over(self) -> bool:
+        self._last = []
+        return True
+
     async def _open(self, server: Server) -> AsyncGenerator[Message, None]:
-        cluster = self._engine.cluster
-        await cluster.post(server, "/v1/election/leader", self._request, self._engine.options.timeout / 3)
-        return cluster.stream(server, "/v1/election/observe", self._request)
+        await self._ask(server, "/v1/election/leader", self._request)
+        return self._listen(server, "/v1/election/observe", self._request)
 
     def _on_message(self, message: Message) -> None:
         leader = leader_in(message)
