@@ -10,15 +10,14 @@ import (
 	"time"
 
 	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/limits"
 	"conclave.example/conclave/internal/transport"
 	"conclave.example/conclave/internal/wire"
 )
 
 const (
-	// With an older server, each call in flight needs its own connection. Further calls wait for their turn.
+	// Further calls wait for their turn, so that a failover has a limited number to repeat.
 	concurrentCallsMax = 64
-	// A server is probed before a write unless it has answered this recently.
-	probeAfter = time.Second
 
 	txnPath  = "/v3/kv/txn"
 	pageSize = 1000
@@ -62,9 +61,10 @@ func (c *caller) call(ctx context.Context, path string, kind effect, request, an
 			attempt.Timeout = max(attempt.Timeout, deadline-clock.Now())
 		}
 		server, askedAt := c.failover.Server(), time.Now()
+		attempt.EndBy = askedAt.Add(deadline - clock.Now())
 		err := c.cluster.Post(ctx, server, attempt, into)
 		if err == nil {
-			c.trustedUntil.Store(int64(clock.Now() + probeAfter))
+			c.trustedUntil.Store(int64(clock.Now() + limits.ProbeAfter))
 			if isProbe {
 				continue
 			}
@@ -89,6 +89,9 @@ func (c *caller) call(ctx context.Context, path string, kind effect, request, an
 		delay := c.failover.OnFailure(server, err)
 		if doubt != nil && kind >= writing {
 			return doubt
+		}
+		if late, ok := err.(*transport.NoAnswer); ok && late.TooSlow && kind == reading {
+			return newError(ErrNotApplied, "TIMED_OUT", "%s: %v", server.Endpoint, err)
 		}
 		transport.Sleep(ctx, delay)
 	}
@@ -143,7 +146,7 @@ func (c *Client) ask(ctx context.Context, method string, kind effect, request wi
 func list[Entry, T any](ctx context.Context, c *Client, method string, request wire.Fields, field string,
 	convert func(Entry) (name string, converted T)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		request := maps.Clone(request)
+		ctx, request := transport.WithinOneHistory(ctx), maps.Clone(request)
 		for request["count"] = pageSize; ; {
 			var page map[string]json.RawMessage
 			var entries []Entry

@@ -118,7 +118,8 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[*Leader, er
 			yield(nil, err)
 			return
 		}
-		followHere(ctx, c, &observer{client: c, request: transport.Encode(wire.Fields{"name": name}), yield: yield}, yield)
+		o := &observer{client: c, request: transport.Encode(wire.Fields{"name": name}), yield: yield}
+		followHere(transport.WithinOneHistory(ctx), c, o, yield)
 	}
 }
 
@@ -137,6 +138,11 @@ func (o *observer) resume(ctx context.Context, server *transport.Server) (source
 		return nil, err
 	}
 	return listen[leadership](ctx, cluster, server, transport.Call{Path: "/v1/election/observe", Body: o.request})
+}
+
+func (o *observer) startOver() bool {
+	o.last = nil
+	return true
 }
 
 func (o *observer) onMessage(now leadership) error {

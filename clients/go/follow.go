@@ -16,6 +16,8 @@ type feed[Message any] interface {
 	// resume continues the stream at the server.
 	resume(ctx context.Context, server *transport.Server) (source[Message], error)
 	onMessage(message Message) error
+	// startOver forgets its place, because the cluster has another history now. It returns false if the feed must end.
+	startOver() bool
 }
 
 // A source has a feed's messages from one server. It never ends without an error.
@@ -59,9 +61,9 @@ func follow[Message any](ctx context.Context, c *Client, f feed[Message]) error 
 	first, askedAt, hasBegun := c.caller.failover.Server(), time.Now(), false
 	failover := c.cluster.NewFailoverAt(first)
 	defer failover.Close()
-	for ctx.Err() == nil {
+	for within := ctx; ctx.Err() == nil; {
 		server := failover.Server()
-		err := read(ctx, server, f, func() {
+		err := read(within, server, f, func() {
 			hasBegun = true
 			failover.OnSuccess()
 		})
@@ -74,6 +76,9 @@ func follow[Message any](ctx context.Context, c *Client, f feed[Message]) error 
 		}
 		switch {
 		case ctx.Err() != nil, err == transport.ErrBehind:
+		case refusal != nil && refusal.Reason == "PLACE_UNKNOWN" && f.startOver():
+			within = transport.WithinOneHistory(ctx)
+			transport.Sleep(ctx, failover.OnFailure(server, err))
 		case refusal != nil && !refusal.IsServerTrouble():
 			return newError(ErrRejected, refusal.Reason, "%v", err)
 		case err == errQuiet && hasBegun:

@@ -38,7 +38,7 @@ func (c *Client) WatchGroup(ctx context.Context, group string) iter.Seq2[View, e
 		var err error
 		c.cluster.Go(func() {
 			defer close(w.newest)
-			err = follow(following, c, w)
+			err = follow(transport.WithinOneHistory(following), c, w)
 		})
 		for view := range w.newest {
 			if !yield(view, nil) {
@@ -75,6 +75,11 @@ func (w *groupWatch) resume(ctx context.Context, server *transport.Server) (sour
 	w.parts = nil
 	return listen[groupChange](ctx, w.cluster, server, transport.Call{Path: "/v1/group/watch", WaitsForLeader: true,
 		Body: transport.Encode(wire.Fields{"group": w.group, "number": w.number})})
+}
+
+func (w *groupWatch) startOver() bool {
+	w.number = 0
+	return true
 }
 
 func (w *groupWatch) onMessage(change groupChange) error {

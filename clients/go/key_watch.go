@@ -38,6 +38,7 @@ func (c *Client) watch(ctx context.Context, key, end []byte, after int64) (iter.
 	if after < 0 {
 		return nil, invalid("a revision cannot be negative")
 	}
+	ctx = transport.WithinOneHistory(ctx)
 	start := keyWatch{cluster: c.cluster, key: key, end: end, revision: after}
 	var now struct{ Header header }
 	if err := c.call(ctx, rangePath, reading, start.probe(), &now); err != nil {
@@ -82,6 +83,8 @@ func (w *keyWatch) checkHistory(now header) error {
 	}
 	return nil
 }
+
+func (w *keyWatch) startOver() bool { return false }
 
 func (w *keyWatch) resume(ctx context.Context, server *transport.Server) (source[wire.WatchResponse], error) {
 	w.toSkip = w.reportedOfNext

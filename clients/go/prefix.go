@@ -3,15 +3,14 @@ package conclave
 import (
 	"context"
 	"strings"
+	"time"
 
+	"conclave.example/conclave/internal/limits"
+	"conclave.example/conclave/internal/transport"
 	"conclave.example/conclave/internal/wire"
 )
 
-const (
-	rangePath = "/v3/kv/range"
-	// A read of many pages starts again this often if the history is compacted meanwhile.
-	prefixReadsMax = 3
-)
+const rangePath = "/v3/kv/range"
 
 type header struct {
 	ClusterID string `json:"cluster_id"`
@@ -43,9 +42,10 @@ func boundsOfPrefix(prefix string) (key, end []byte) {
 // GetPrefix returns the keys that begin with the prefix, in order, as they all were at the revision that it returns too.
 // [Client.WatchPrefix] can go on from there.
 func (c *Client) GetPrefix(ctx context.Context, prefix string) (keys []KeyValue, revision int64, err error) {
-	for range prefixReadsMax {
+	for range limits.PrefixReadsMax {
 		// Older servers give no reason, but only their code for "out of range".
-		if keys, revision, err = c.readPages(ctx, prefix); Reason(err) != "REVISION_COMPACTED" && Reason(err) != "GRPC_11" {
+		keys, revision, err = c.readPages(transport.WithinOneHistory(ctx), prefix)
+		if reason := Reason(err); reason != "REVISION_COMPACTED" && reason != "GRPC_11" && reason != "PLACE_UNKNOWN" {
 			return keys, revision, err
 		}
 	}
@@ -53,15 +53,17 @@ func (c *Client) GetPrefix(ctx context.Context, prefix string) (keys []KeyValue,
 }
 
 func (c *Client) readPages(ctx context.Context, prefix string) (keys []KeyValue, revision int64, err error) {
-	for request, limit := rangeOfPrefix(prefix), pageSize; ; {
+	for request, limit := rangeOfPrefix(prefix), limits.FirstPageKeys; ; {
 		var page struct {
 			Header header
 			Kvs    []storedKey
 			More   bool
 		}
 		request["limit"], request["revision"] = limit, revision
+		askedAt := time.Now()
 		err := c.call(ctx, rangePath, reading, request, &page)
-		if Reason(err) == "GRPC_8" && limit > 1 { // The values are too large for one answer.
+		// The values may be too large for one answer, or for the link.
+		if (Reason(err) == "GRPC_8" || Reason(err) == "TIMED_OUT") && limit > 1 && ctx.Err() == nil {
 			limit = max(limit/8, 1)
 			continue
 		} else if err != nil {
@@ -72,14 +74,15 @@ func (c *Client) readPages(ctx context.Context, prefix string) (keys []KeyValue,
 		}
 		size := 0
 		for _, found := range page.Kvs {
-			keys, size = append(keys, found.keyValue()), size+len(found.Value)
+			keys, size = append(keys, found.keyValue()), size+len(found.Key)+len(found.Value)
 		}
 		if !page.More || len(page.Kvs) == 0 {
 			return keys, revision, nil
 		}
-		if request["key"] = encode(keys[len(keys)-1].Key + "\x00"); size < 2<<20 {
-			limit = min(2*limit, pageSize)
-		}
+		// The next page should take no more than a third of the timeout.
+		growth := min(4, limits.PageBytes/float64(size), c.cluster.Timeout.Seconds()/3/time.Since(askedAt).Seconds())
+		limit = max(min(int(float64(len(page.Kvs))*growth), limits.PageKeysMax), 1)
+		request["key"] = encode(keys[len(keys)-1].Key + "\x00")
 	}
 }
 

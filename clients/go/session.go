@@ -45,12 +45,13 @@ type session struct {
 	// The calls in flight belong to this context. Once it has ended, their responses must not reach the core.
 	calls        context.Context
 	abandonCalls context.CancelFunc
-	link         link // of the last attachment
+	link         link                          // of the last attachment
+	inJSON       map[uint64]context.CancelFunc // ends the call of an operation, by its sequence number
 }
 
 func newSession(client *Client, onItems func(core.ItemsUpdated)) *session {
 	s := &session{client: client, cluster: client.cluster, failover: client.cluster.NewFailover(), secret: randomBytes(16),
-		onItems: onItems, results: map[*core.Operation]func(core.Ended){},
+		onItems: onItems, results: map[*core.Operation]func(core.Ended){}, inJSON: map[uint64]context.CancelFunc{},
 		grants: map[any]*Grant{}, releaseRequests: map[*core.Operation]string{}, timerAt: clock.Never}
 	s.core = core.NewSession(s.cluster.TTL, func() int64 { return int64(binary.BigEndian.Uint64(randomBytes(8))>>2) + 1 })
 	s.calls, s.abandonCalls = context.WithCancel(s.cluster.Context())
@@ -88,7 +89,7 @@ func (s *session) submit(kind string, body any) (*core.Operation, <-chan core.En
 	return op, s.start(op)
 }
 
-// perform returns the answer to an operation. If its outcome is unknown in the end, it continues in the background.
+// perform returns the answer to an operation. One that is still in doubt when its caller goes is dropped.
 func (s *session) perform(ctx context.Context, kind string, body any) (wire.Answer, error) {
 	if ctx.Err() != nil {
 		return wire.Answer{}, interruption(ctx, ErrNotApplied)
@@ -104,8 +105,10 @@ func (s *session) perform(ctx context.Context, kind string, body any) (wire.Answ
 		switch {
 		case isSettled:
 		case ctx.Err() != nil:
+			s.drop(op)
 			return wire.Answer{}, interruption(ctx, ErrUnknown)
 		case refusal == "" || clock.Now() >= giveUpAt:
+			s.drop(op)
 			_, trouble := s.failover.Trouble()
 			return wire.Answer{}, newError(ErrUnknown, "TIMED_OUT", "%s", cmp.Or(refusal, trouble))
 		}
@@ -114,6 +117,16 @@ func (s *session) perform(ctx context.Context, kind string, body any) (wire.Answ
 		return wire.Answer{}, interruption(ctx, ErrNotApplied)
 	}
 	return ended.Answer, s.errorOf(ended)
+}
+
+func (s *session) drop(op *core.Operation) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if sequence := s.core.Drop(op); sequence != 0 {
+		s.endCall(sequence)
+		s.link.withdraw(sequence)
+	}
+	s.advance()
 }
 
 // abandon keeps an operation from being sent, if that is still possible.

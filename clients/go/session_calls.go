@@ -10,13 +10,11 @@ import (
 
 	"conclave.example/conclave/internal/clock"
 	"conclave.example/conclave/internal/core"
+	"conclave.example/conclave/internal/limits"
 	"conclave.example/conclave/internal/reasons"
 	"conclave.example/conclave/internal/transport"
 	"conclave.example/conclave/internal/wire"
 )
-
-// Behind a load balancer, a call tries this many connections to find the server that has the event stream.
-const connectionTries = 32
 
 var paths = func() map[string]string {
 	paths := map[string]string{}
@@ -67,9 +65,25 @@ func (s *session) exchangeOf(request core.Request) *exchange {
 	return &exchange{request, s, s.calls, s.failover.Server(), identity{s.core.ID, s.secret, s.core.Incarnation, request.Sequence, isBound}}
 }
 
+// operateInJSON needs the mutex.
+func (s *session) operateInJSON(request core.Request) {
+	e := s.exchangeOf(request)
+	e.ctx, s.inJSON[request.Sequence] = context.WithCancel(e.ctx)
+	e.operate()
+}
+
+// endCall needs the mutex.
+func (s *session) endCall(sequence uint64) {
+	if cancel := s.inJSON[sequence]; cancel != nil {
+		cancel()
+		delete(s.inJSON, sequence)
+	}
+}
+
 // reattach needs the mutex.
 func (s *session) reattach(delay time.Duration) {
 	s.abandonCalls()
+	clear(s.inJSON)
 	s.calls, s.abandonCalls = context.WithCancel(s.cluster.Context())
 	s.core.Attach(clock.Now() + delay)
 }
@@ -79,6 +93,7 @@ func (e *exchange) apply(change func(s *session)) {
 	e.session.mu.Lock()
 	defer e.session.mu.Unlock()
 	if e.ctx.Err() == nil {
+		e.session.endCall(e.Sequence)
 		change(e.session)
 		e.session.advance()
 	}
@@ -219,7 +234,7 @@ func (e *exchange) encodeAndStart() {
 		end = `,"answer_when_claimed":true}`
 	}
 	body := slices.Concat([]byte(`{"identity":`), transport.Encode(&e.identity), []byte(`,"`+e.Kind+`":`), operation, []byte(end))
-	e.start(e.call(body), connectionTries)
+	e.start(e.call(body), limits.ConnectionTries)
 }
 
 func (e *exchange) start(call transport.Call, tries int) {
@@ -237,7 +252,7 @@ func (e *exchange) start(call transport.Call, tries int) {
 }
 
 func (e *exchange) post(body []byte) (answer wire.Answer, err error) {
-	for range connectionTries {
+	for range limits.ConnectionTries {
 		if err = e.session.cluster.Post(e.ctx, e.server, e.call(body), &answer); !isAtOtherServer(err) {
 			break
 		}

@@ -5,7 +5,9 @@ import (
 	"sync"
 	"time"
 
+	"conclave.example/conclave/internal/clock"
 	"conclave.example/conclave/internal/core"
+	"conclave.example/conclave/internal/limits"
 	"conclave.example/conclave/internal/transport"
 	"conclave.example/conclave/internal/wire"
 )
@@ -14,6 +16,8 @@ import (
 type link interface {
 	// operate sends an operation without waiting. It needs the session's mutex.
 	operate(request core.Request)
+	// withdraw drops an operation that the link still holds back.
+	withdraw(sequence uint64)
 	// receive waits for a message, and appends all that have arrived.
 	receive(into []wire.SessionResponse) ([]wire.SessionResponse, error)
 	// hasToken reports whether the link was opened under the user's name.
@@ -28,7 +32,7 @@ func (e *exchange) openLink() (link, error) {
 	cluster := e.session.cluster
 	e.Body.(*wire.AttachSession).Secret = e.identity.Secret
 	// The probe is a renewal that the session does not count, because it has yet to hear what it has lost.
-	probe := e.call(transport.Encode(wire.Fields{"identity": e.identity}))
+	probe := e.call(transport.Encode(wire.Fields{"identity": e.probeIdentity()}))
 	probe.Path = paths["keep_alive"]
 	stream, err := cluster.OpenDuplex(e.ctx, e.server, transport.Opening{Method: "/conclave.v1.Sessions/Session", Probe: probe, Greeting: ping})
 	if err != nil {
@@ -42,6 +46,17 @@ func (e *exchange) openLink() (link, error) {
 	}
 	events, err := cluster.OpenStream(e.ctx, e.server, e.call(transport.Encode(wire.Fields{"session": e.identity.Session, "attach": e.Body})))
 	return &jsonLink{e.session, events, cluster.AttemptTimeout()}, err
+}
+
+// probeIdentity names no session once this one is in jeopardy. If only answers are lost, probes would otherwise keep its
+// claims taken while no release can be sent. A refusal serves a probe as well.
+func (e *exchange) probeIdentity() identity {
+	e.session.mu.Lock()
+	defer e.session.mu.Unlock()
+	if clock.Now() >= e.session.core.SafeUntil {
+		return identity{}
+	}
+	return e.identity
 }
 
 // ---- The gRPC stream ----
@@ -80,7 +95,7 @@ func (l *streamLink) ping() {
 func (l *streamLink) frameOf(request core.Request) []byte {
 	l.message = request.ForStream(l.id)
 	frame := transport.AppendFrame(l.buffer[:0], &l.message)
-	if l.message = (wire.SessionRequest{}); len(frame) <= transport.StreamRequestBytesMax {
+	if l.message = (wire.SessionRequest{}); len(frame) <= limits.SmallBytesMax {
 		l.buffer = frame
 	}
 	return frame
@@ -92,7 +107,7 @@ func (l *streamLink) operate(request core.Request) {
 		frame = l.frameOf(request)
 	}
 	if frame == nil || len(frame) > claimBytesMax {
-		l.session.exchangeOf(request).operate()
+		l.session.operateInJSON(request)
 		return
 	}
 	switch body := request.Body.(type) {
@@ -102,6 +117,11 @@ func (l *streamLink) operate(request core.Request) {
 		l.newer.Store(request.Sequence, l.session.exchangeOf(request))
 	}
 	l.stream.Send(request.Sequence, frame, request.GivesBack())
+}
+
+func (l *streamLink) withdraw(sequence uint64) {
+	l.stream.Withdraw(sequence)
+	l.newer.Delete(sequence)
 }
 
 func isLargeEnqueue(request core.Request) bool {
@@ -114,7 +134,7 @@ func isLargeEnqueue(request core.Request) bool {
 			size += len(task.Task) + len(task.Payload)
 		}
 	}
-	return size > transport.StreamRequestBytesMax
+	return size > limits.SmallBytesMax
 }
 
 func (l *streamLink) receive(into []wire.SessionResponse) ([]wire.SessionResponse, error) {
@@ -154,16 +174,14 @@ func (l *streamLink) asksAgainInJSON(response *wire.SessionResponse) bool {
 
 // ---- The fall-back: a stream of events in JSON, and a call for each operation ----
 
-// Servers send a heartbeat every 10 seconds, so an event stream that is silent for this long is dead.
-const silenceMax = 25 * time.Second
-
 type jsonLink struct {
 	session  *session
 	events   *transport.Stream
 	patience time.Duration
 }
 
-func (l *jsonLink) operate(request core.Request) { l.session.exchangeOf(request).operate() }
+func (l *jsonLink) operate(request core.Request) { l.session.operateInJSON(request) }
+func (l *jsonLink) withdraw(uint64)              {}
 func (l *jsonLink) hasToken() bool               { return l.events.HasToken }
 func (l *jsonLink) bindsCalls() bool             { return true }
 func (l *jsonLink) close()                       { l.events.Close() }
@@ -172,7 +190,7 @@ func (l *jsonLink) receive(into []wire.SessionResponse) ([]wire.SessionResponse,
 	var event wire.SessionResponse
 	err := l.events.Next(l.patience, &event)
 	if event.Attached != nil {
-		l.patience = silenceMax
+		l.patience = limits.EventSilenceMax
 	}
 	return append(into, event), err
 }

@@ -76,13 +76,20 @@ func (o *Operations) withFollowers(first *Operation) *Operation {
 		task := part.task()
 		part.Stage, tasks[i] = Sent, wire.NewTask{Task: task.Task, Payload: task.Payload, DelayMs: task.DelayMs}
 	}
-	return &Operation{Request: Request{Kind: "enqueue_many", Body: &wire.EnqueueMany{Queue: queue, Tasks: tasks}}, parts: parts, mergedBytes: size}
+	whole := &Operation{Request: Request{Kind: "enqueue_many", Body: &wire.EnqueueMany{Queue: queue, Tasks: tasks}}, parts: parts, mergedBytes: size}
+	for _, part := range parts {
+		part.whole = whole
+	}
+	return whole
 }
 
 // split follows a refusal, of which one task may be the cause, or the server's age.
 func (o *Operations) split(now clock.Instant, merged *Operation, reason, message string) {
 	o.unanswered = without(o.unanswered, merged)
 	for _, part := range merged.parts {
+		if part.whole = nil; part.Stage == Finished {
+			continue
+		}
 		if part.Stage, part.mergedBytes = Ready, 0; reasons.IsTransient(reason) {
 			part.RefusalReason, part.RefusalMessage = reason, message
 			o.rest(now, part)

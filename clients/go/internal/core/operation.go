@@ -75,6 +75,7 @@ type Operation struct {
 	target          *Operation   // the claim that a release or cancel withdraws
 	mergedBytes     int          // what it adds to a merged enqueue; zero if it goes alone
 	parts           []*Operation // of a merged enqueue
+	whole           *Operation   // the merged enqueue that it is a part of
 
 	// The remaining fields belong to claims.
 	isClaim      bool

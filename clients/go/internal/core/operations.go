@@ -37,6 +37,15 @@ type Operations struct {
 	// A session can have one claim on a name. The first operation of each list has it, and the others are blocked.
 	claims map[Name][]*Operation
 	timed  []*Operation // the unreported claims that have a deadline, by deadline
+
+	overtaken overtaken
+}
+
+// overtaken is the oldest release without any answer, and since when and how often renewals have overtaken it.
+type overtaken struct {
+	release  *Operation
+	since    clock.Instant
+	renewals int
 }
 
 // TakeEvents returns what the application must hear.
@@ -120,6 +129,33 @@ func (o *Operations) Abandon(op *Operation) bool {
 	}
 	o.fail(op, NotApplied, "TIMED_OUT", "")
 	return true
+}
+
+// Drop ends an operation in doubt whose caller has gone, before its number holds up the session. It returns that number
+// once no other caller shares it. Claims and giving back go on, and a worker's new capacity is part of giving back.
+func (o *Operations) Drop(op *Operation) (sequence uint64) {
+	if op.Stage == Finished || op.Kind != "enqueue" && op.Kind != "enqueue_many" && op.Kind != "update" {
+		return 0
+	}
+	o.fail(op, Unknown, "TIMED_OUT", "")
+	if op.whole != nil && !slices.ContainsFunc(op.whole.parts, func(part *Operation) bool { return part.Stage != Finished }) {
+		return o.Drop(op.whole)
+	}
+	return op.Sequence
+}
+
+// isReleaseStuck notes a renewal, and reports whether renewals have overtaken one unanswered release for a whole TTL.
+func (o *Operations) isReleaseStuck(now clock.Instant, ttl time.Duration) bool {
+	pending := slices.Concat(o.unanswered, o.givingBack)
+	oldest := slices.IndexFunc(pending, (*Operation).GivesBack)
+	if oldest < 0 {
+		return false
+	}
+	if pending[oldest] != o.overtaken.release {
+		o.overtaken = overtaken{release: pending[oldest], since: now}
+	}
+	o.overtaken.renewals++
+	return o.overtaken.renewals >= limits.StuckReleaseRenewals && now >= o.overtaken.since+ttl
 }
 
 func (o *Operations) withdraw(claim *Operation, kind string, body any) *Operation {

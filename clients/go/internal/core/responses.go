@@ -60,7 +60,9 @@ func (o *Operations) onRefused(now clock.Instant, sequence uint64, reason, messa
 	if op == nil {
 		return
 	}
-	op.attemptsInDoubt--
+	if op.attemptsInDoubt--; op == o.overtaken.release {
+		o.overtaken = overtaken{}
+	}
 	switch {
 	case op.parts != nil && op.attemptsInDoubt == 0:
 		o.split(now, op, reason, message)

@@ -124,6 +124,10 @@ func (s *Session) OnRenewed(now, sentAt clock.Instant) {
 	if now >= s.SafeUntil {
 		s.State = Jeopardy
 	}
+	// Only expiry can free that claim. Closing would hand the others on before their work has stopped.
+	if s.isReleaseStuck(now, s.TTL) {
+		s.end(Expired, "JEOPARDY", "the session was given up, because a release got no answer for a whole TTL", false)
+	}
 }
 
 func (s *Session) OnRenewalRefused(now clock.Instant, reason, message string) {
@@ -177,6 +181,9 @@ func (s *Session) OnEvent(now clock.Instant, event *wire.SessionResponse) {
 }
 
 func (s *Session) onItems(items wire.Items, revision int64) {
+	if !items.Whole {
+		s.overtaken = overtaken{} // Answers may wait behind new assignments, which can be large.
+	}
 	items.Yours = append(s.partialItems.Yours, items.Yours...)
 	items.Wanted = append(s.partialItems.Wanted, items.Wanted...)
 	items.Lost = append(s.partialItems.Lost, items.Lost...)

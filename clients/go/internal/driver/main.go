@@ -26,7 +26,7 @@ import (
 
 type command struct {
 	Do, Name, Value, Member, Worker, Task, How string
-	Times, Many                                int
+	Times, Many, Together                      int
 	Shared, Prefix                             bool
 	After                                      int64
 	Priority                                   int32
@@ -340,6 +340,17 @@ func enqueue(ctx context.Context, c command) error {
 			return err
 		})
 		return nil
+	}
+	if c.Together > 0 {
+		tasks := []conclave.NewTask{{Name: c.Task, Value: []byte(c.Value)}}
+		for number := 1; number < c.Together; number++ {
+			tasks = append(tasks, conclave.NewTask{Name: fmt.Sprint(c.Task, number), Value: []byte(c.Value)})
+		}
+		all, err := client.EnqueueMany(ctx, c.Name, tasks, options...)
+		if err != nil {
+			return err
+		}
+		return tellUnless(nil, "enqueued", c.Name, fields{"result": all[0].Result})
 	}
 	enqueued, err := client.Enqueue(ctx, c.Name, conclave.NewTask{Name: c.Task, Value: []byte(c.Value)}, options...)
 	return tellUnless(err, "enqueued", c.Name, fields{"result": enqueued.Result})

@@ -11,19 +11,14 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"conclave.example/conclave/internal/limits"
 )
 
 // Calls share a few connections. One that finds a connection free goes at once. The others wait for one, and then go
 // together in a batch (docs/clients/protocol.md). Calls that give something back have a lane of their own, because others
 // may wait at the server for their namespace's rate. So have large calls, which would hold up small ones.
-const (
-	batchPath     = "/v1/batch"
-	batchCallsMax = 256
-	batchBytesMax = 256 << 10
-	largeCallMin  = 32 << 10
-
-	laneWidth = 3 // connections
-)
+const batchPath = "/v1/batch"
 
 // errNoBatches means that a call was not carried out, and must go to its own route.
 var errNoBatches = errors.New("the server takes no batches")
@@ -61,47 +56,96 @@ type batch struct {
 	timeout    time.Duration // the longest of theirs
 	unanswered int           // and still wanted
 	connection *connection
+	sentAt     time.Time
+	bytes      int
 	isOver     bool // The connection is closed, or no longer the batch's.
 }
 
 // lineUp has a carrier send the call, and returns its lane.
 func (s *Server) lineUp(call *sharedCall, givesBack bool) *lane {
 	l := &s.smallCalls
-	if len(call.body) >= largeCallMin {
+	if len(call.body) > limits.SmallBytesMax {
 		l = &s.largeCalls
 	} else if givesBack {
 		l = &s.callsThatGiveBack
 	}
 	l.mu.Lock()
 	l.waiting = append(l.waiting, call)
-	needsCarrier := !l.isGathering && l.carriers < laneWidth
-	if needsCarrier {
+	l.mu.Unlock()
+	s.addCarrier(l)
+	return l
+}
+
+// addCarrier starts a carrier if calls wait for one, and the lane has room.
+func (s *Server) addCarrier(l *lane) {
+	width := limits.LaneConnections
+	if !s.cluster.takesBatches() {
+		width = limits.LaneConnectionsWithoutBatches
+	}
+	l.mu.Lock()
+	isNeeded := len(l.waiting) > 0 && !l.isGathering && l.carriers < width
+	if isNeeded {
 		l.carriers++
 		l.isGathering = true
 	}
 	l.mu.Unlock()
-	if needsCarrier {
+	if isNeeded {
 		s.cluster.Go(func() { s.carry(l) })
 	}
-	return l
+}
+
+// The client remembers a batch that was turned down, and not the server, because a failover may follow.
+func (c *Cluster) pauseBatches() {
+	until := time.Now().Add(limits.SinglyFor)
+	c.singlyUntil.Store(&until)
+}
+
+func (c *Cluster) takesBatches() bool {
+	until := c.singlyUntil.Load()
+	return until == nil || time.Now().After(*until)
 }
 
 // share makes a call on a connection that it may share with others, and waits for it.
-func (s *Server) share(ctx context.Context, r request, timeout time.Duration, givesBack bool) reply {
+func (s *Server) share(ctx context.Context, r request, of Call) reply {
 	ended := make(chan reply, 1)
-	call := &sharedCall{request: r, ctx: ctx, timeout: timeout, onEnd: func(answer reply) { ended <- answer }}
-	l := s.lineUp(call, givesBack)
-	timer := time.NewTimer(timeout)
+	call := &sharedCall{request: r, ctx: ctx, timeout: of.Timeout, onEnd: func(answer reply) { ended <- answer }}
+	l := s.lineUp(call, of.GivesBack)
+	timer := time.NewTimer(of.Timeout)
 	defer timer.Stop()
-	select {
-	case answer := <-ended:
-		return answer
-	case <-ctx.Done():
-		l.giveUp(call, ctx.Err())
-	case <-timer.C:
-		l.giveUp(call, os.ErrDeadlineExceeded)
+	for {
+		select {
+		case answer := <-ended:
+			return answer
+		case <-ctx.Done():
+			l.giveUp(call, ctx.Err())
+		case <-timer.C:
+			left, why := l.timeLeft(call, of.EndBy)
+			if left > 0 {
+				timer.Reset(left)
+				continue
+			}
+			l.giveUp(call, why)
+		}
+		return <-ended
 	}
-	return <-ended
+}
+
+// timeLeft returns how much longer a call may take because its exchange advances, and its error after that.
+func (l *lane) timeLeft(call *sharedCall, endBy time.Time) (time.Duration, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if call.batch == nil {
+		return 0, os.ErrDeadlineExceeded
+	}
+	heardAt := call.batch.connection.lastHeard()
+	left := time.Until(cmp.Or(heardAt, call.batch.sentAt).Add(call.timeout))
+	switch {
+	case left <= 0 || endBy.IsZero() || left < time.Until(endBy):
+		return left, os.ErrDeadlineExceeded
+	case heardAt.IsZero():
+		return time.Until(endBy), os.ErrDeadlineExceeded
+	}
+	return time.Until(endBy), errTooSlow
 }
 
 func (l *lane) giveUp(call *sharedCall, why error) {
@@ -178,37 +222,41 @@ func (l *lane) goesOn() bool {
 }
 
 // gather takes the first waiting call, those that can go with it, and those that are no longer wanted.
-func (l *lane) gather(connection *connection) (b *batch, unwanted []*sharedCall) {
+func (l *lane) gather(connection *connection, takesBatches bool) (b *batch, unwanted []*sharedCall) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	b, size := &batch{connection: connection}, 0
+	b, size := &batch{connection: connection, sentAt: time.Now()}, 0
 	l.waiting = slices.DeleteFunc(l.waiting, func(call *sharedCall) bool {
 		switch {
 		case call.ctx.Err() != nil:
 			unwanted = append(unwanted, call)
-		case len(b.calls) > 0 && (call.headers != b.calls[0].headers || len(b.calls) == batchCallsMax || size+len(call.body) > batchBytesMax):
+		case len(b.calls) > 0 && (!takesBatches || call.headers != b.calls[0].headers ||
+			len(b.calls) == limits.BatchCallsMax || size+len(call.body) > limits.BatchBytesMax):
 			return false
 		default:
 			call.batch, b.calls, b.timeout, size = b, append(b.calls, call), max(b.timeout, call.timeout), size+len(call.body)
 		}
 		return true
 	})
-	b.unanswered, l.isGathering = len(b.calls), false
+	b.unanswered, b.bytes, l.isGathering = len(b.calls), size, false
 	return b, unwanted
 }
 
 // send makes one exchange. It returns an error if the connection has failed while calls were waiting for their answers.
 func (s *Server) send(l *lane, connection *connection) error {
-	b, unwanted := l.gather(connection)
+	b, unwanted := l.gather(connection, s.cluster.takesBatches())
+	s.addCarrier(l)
 	if l.end(unwanted, reply{err: notSent(context.Canceled)}); len(b.calls) == 0 {
 		s.putBack(connection)
 		return nil
 	}
-	connection.giveUpAfter(b.timeout)
+	connection.giveUpAfterSilence(b.timeout)
+	stopEscort := s.escort(connection, b.bytes, b.timeout)
 	stopClosing := context.AfterFunc(s.cluster.background, connection.close)
 	stopWatching := s.cluster.watchSilence(s.Endpoint, connection)
 	isUsable, err := s.exchange(l, b)
 	stopWatching()
+	stopEscort()
 
 	l.mu.Lock()
 	isUsable, b.isOver = stopClosing() && isUsable && !b.isOver, true
@@ -242,8 +290,13 @@ func (s *Server) exchange(l *lane, b *batch) (isUsable bool, err error) {
 		}
 		answer := reply{status: response.StatusCode, body: body}
 		if len(b.calls) > 1 && refusesBatches(answer) {
-			s.lacksBatches.Store(true)
+			s.cluster.pauseBatches()
 			answer = reply{err: errNoBatches}
+		} else if len(b.calls) > 1 && mayBeFromProxy(answer) {
+			// A proxy may have closed the route, but it may as well have passed the batch on.
+			s.cluster.pauseBatches()
+			isUsable, answer = false, reply{err: &NoAnswer{Message: batchPath + " was answered with HTTP " + strconv.Itoa(answer.status) +
+				"; a proxy that closes this route must answer 403"}}
 		}
 		deliver(b.calls, answer)
 		return isUsable, nil
@@ -277,8 +330,13 @@ func (b *batch) request() request {
 
 // refusesBatches recognises an older server, and a proxy that lets only some requests through.
 func refusesBatches(answer reply) bool {
-	isProxy := !bytes.HasPrefix(answer.body, []byte(`{"error"`))
+	isProxy := mayBeFromProxy(answer)
 	return answer.status == 404 || answer.status == 405 || answer.status == 501 || isProxy && (answer.status == 403 || answer.status == 413)
+}
+
+func mayBeFromProxy(answer reply) bool {
+	var refusal struct{ Code int }
+	return decode(answer.body, &refusal) != nil || refusal.Code == 0
 }
 
 // wholeLines leaves out a last line that was cut short.

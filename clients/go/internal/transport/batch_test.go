@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"conclave.example/conclave/internal/limits"
 )
 
 // A crowd makes calls while all connections of the lane are busy, so that they go in one batch.
@@ -55,7 +57,7 @@ func newCrowd(t *testing.T, onBatch http.HandlerFunc) *crowd {
 	c.cluster = clusterOf(t, fake.Listener.Addr().String())
 	t.Cleanup(func() { close(end) })
 	c.server = &Server{Endpoint: c.cluster.Endpoints[0], cluster: c.cluster}
-	for range laneWidth {
+	for range limits.LaneConnections {
 		go c.cluster.Post(context.Background(), c.server, Call{Path: "/block", Timeout: time.Hour}, &struct{}{})
 		<-blocked
 	}
@@ -130,7 +132,7 @@ func TestWithoutBatchesCallsGoToTheirOwnRoutes(t *testing.T) {
 		c.unblock()
 		c.expect(first, "/a")
 		c.expect(second, "/b")
-		if !c.server.lacksBatches.Load() {
+		if c.cluster.takesBatches() {
 			t.Error("it would try batches again")
 		}
 	}
@@ -138,7 +140,7 @@ func TestWithoutBatchesCallsGoToTheirOwnRoutes(t *testing.T) {
 
 func TestRenewalsReleasesAndLargeCallsWaitForNoOthers(t *testing.T) {
 	c := newCrowd(t, nil)
-	for _, call := range []Call{{GoesAlone: true}, {GivesBack: true}, {Body: []byte(strings.Repeat(" ", largeCallMin))}} {
+	for _, call := range []Call{{GoesAlone: true}, {GivesBack: true}, {Body: []byte(strings.Repeat(" ", limits.SmallBytesMax+1))}} {
 		call.Path, call.Timeout = "/", time.Minute
 		if err := c.cluster.Post(context.Background(), c.server, call, &struct{}{}); err != nil {
 			t.Error(err)

@@ -10,19 +10,13 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"conclave.example/conclave/internal/limits"
 )
 
-const (
-	// Once a server has answered, silent ones get only this long, so that a dead machine delays a client little. If most
-	// endpoints name one live cluster, all clients with this list choose alike, and the wait is shorter still.
-	silenceMax               = 500 * time.Millisecond
-	silenceMaxBesideMajority = 200 * time.Millisecond
-	surveyIntervalMin        = 200 * time.Millisecond
-	// An endpoint that was silent, or had no quorum while others had one, is skipped for this long.
-	skipFor = time.Second
+const identifyPath = "/v1/endpoint/identify"
 
-	identifyPath = "/v1/endpoint/identify"
-)
+var identifyRequest = request{path: identifyPath, body: []byte("{}")}
 
 // A ClusterName with the generation zero stands for any generation. The zero value names no cluster.
 type ClusterName struct{ ID, Generation uint64 }
@@ -114,9 +108,9 @@ func (c *Cluster) mayUse(cluster ClusterName) bool {
 	return c.choice.chosen.ID == 0 || c.choice.chosen.matches(cluster)
 }
 
-// nameFor returns the cluster's name for a call to the server, which may be empty. If no cluster is live, the call
+// chosenFor returns the chosen cluster's name, which may be empty. If no cluster is live, a call to the server
 // goes ahead and gets the server's own explanation.
-func (c *Cluster) nameFor(ctx context.Context, server *Server) (string, error) {
+func (c *Cluster) chosenFor(ctx context.Context, server *Server) (string, error) {
 	if server.isLearned() {
 		if !c.mayUse(server.learnedFrom) {
 			return "", &NoAnswer{Message: "it belongs to a cluster that this client has left", NotSent: true}
@@ -135,16 +129,17 @@ func (c *Cluster) nameFor(ctx context.Context, server *Server) (string, error) {
 			return "", err
 		}
 	}
-	if why, ok := choice.skipped[server.Endpoint]; ok && time.Since(choice.surveyedAt) < skipFor {
+	if why, ok := choice.skipped[server.Endpoint]; ok && time.Since(choice.surveyedAt) < limits.SkipFor {
 		return "", &NoAnswer{Message: why, NotSent: true}
 	}
 	return choice.chosen.String(), nil
 }
 
 func (c *Cluster) onWrongCluster() {
+	c.identities.known.Store(nil)
 	c.choice.mu.Lock()
 	defer c.choice.mu.Unlock()
-	if len(c.Endpoints) > 1 && time.Since(c.choice.surveyedAt) >= surveyIntervalMin {
+	if len(c.Endpoints) > 1 && time.Since(c.choice.surveyedAt) >= limits.SurveyIntervalMin {
 		c.startSurvey()
 	}
 }
@@ -219,9 +214,9 @@ func (c *Cluster) askAll(ctx context.Context) map[string]identity {
 			if answers[reply.endpoint] = reply.identity; reply.err != nil {
 				continue
 			}
-			patience := silenceMax
+			patience := limits.SurveySilenceMax
 			if slices.ContainsFunc(c.liveClusters(answers), func(f *foundCluster) bool { return len(f.answers) > len(c.Endpoints)/2 }) {
-				patience = silenceMaxBesideMajority
+				patience = limits.SurveySilenceBesideMajority
 			}
 			deadline = time.Now().Add(min(patience, time.Until(deadline)))
 		}
@@ -240,7 +235,7 @@ func (c *Cluster) identify(ctx context.Context, endpoint string) (identity, erro
 }
 
 func (c *connection) identify(ctx context.Context) (answer identity, isUsable bool, err error) {
-	status, body, isUsable, err := c.post(ctx, request{path: identifyPath, body: []byte("{}")})
+	status, body, isUsable, err := c.post(ctx, identifyRequest)
 	if status != 200 || decode(body, &answer) != nil {
 		return identity{isOlder: status == 404}, false, err
 	}

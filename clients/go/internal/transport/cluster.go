@@ -11,7 +11,10 @@ import (
 	"encoding/json"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"conclave.example/conclave/internal/limits"
 )
 
 type Options struct {
@@ -26,7 +29,7 @@ type Options struct {
 }
 
 // AttemptTimeout is how long a server may be silent before it is given up for the next one.
-func (o *Options) AttemptTimeout() time.Duration { return min(o.TTL/3, 5*time.Second) }
+func (o *Options) AttemptTimeout() time.Duration { return min(o.TTL/3, limits.AttemptTimeoutMax) }
 
 // A Cluster is safe for concurrent use.
 type Cluster struct {
@@ -39,6 +42,9 @@ type Cluster struct {
 	fallback  fallback
 	watchHubs watchHubs
 	outage    outage
+
+	identities  identities
+	singlyUntil atomic.Pointer[time.Time]
 
 	background context.Context
 	cancel     context.CancelFunc
@@ -54,7 +60,7 @@ func NewCluster(options Options) *Cluster {
 	c.login.isDue, c.login.attempts = options.User != "", map[string]*flight{}
 	c.choice.voterIDs, c.inquiries.latest = map[string]string{}, map[string]*flight{}
 	c.names.known, c.names.lookups = map[string][]string{}, map[string]*flight{}
-	c.watchHubs.byEndpoint = map[string]*watchHub{}
+	c.watchHubs.byKey, c.identities.latest = map[hubKey]*watchHub{}, map[string]*question{}
 	return c
 }
 
@@ -121,7 +127,9 @@ func (f *flight) wait(ctx context.Context) error {
 type Call struct {
 	Path    string
 	Body    []byte
-	Timeout time.Duration // Zero is no limit.
+	Timeout time.Duration // for the server's silence. Zero is no limit.
+	// Unless it goes alone, a call that advances goes on beyond the timeout, until this time if that is set.
+	EndBy time.Time
 	// A server waits longer for a leader than an attempt lasts, and so would seem silent. Only the calls of an open
 	// session let it wait, because a refusal would move the whole session.
 	WaitsForLeader bool
@@ -138,22 +146,25 @@ func (c Call) request(token, cluster string) request {
 }
 
 // Start is like Post, but returns at once, and usually needs no goroutine. Another goroutine calls done, which must not wait.
-// If ctx ends after the call was sent, that may be as late as its timeout.
+// If ctx ends after a small call was sent, that may be as late as its timeout.
 func (c *Cluster) Start(ctx context.Context, server *Server, call Call, answer any, done func(error)) {
 	post := func() { c.Go(func() { done(c.Post(ctx, server, call, answer)) }) }
 	token, loginErr := c.currentToken(withoutWaiting, server)
-	cluster, choiceErr := c.nameFor(withoutWaiting, server)
-	if loginErr != nil || choiceErr != nil || !server.mayShare(call) {
+	cluster, choiceErr := c.chosenFor(withoutWaiting, server)
+	if loginErr != nil || choiceErr != nil || !call.mayShare() {
 		post()
 		return
 	}
-	server.lineUp(&sharedCall{request: call.request(token, cluster), ctx: ctx, timeout: call.Timeout, onEnd: func(result reply) {
+	shared := &sharedCall{request: call.request(token, cluster), ctx: ctx, timeout: call.Timeout, onEnd: func(result reply) {
 		if err := c.conclude(server, call, result, answer); err == errNoBatches || c.shouldLogInAgain(token, err) {
 			post()
 		} else {
 			done(err)
 		}
-	}}, call.GivesBack)
+	}}
+	if l := server.lineUp(shared, call.GivesBack); l == &server.largeCalls {
+		context.AfterFunc(ctx, func() { l.giveUp(shared, ctx.Err()) })
+	}
 }
 
 var withoutWaiting = func() context.Context {
@@ -182,18 +193,19 @@ func (c *Cluster) postAs(ctx context.Context, server *Server, call Call, token s
 	}
 	r := call.request(token, cluster)
 	result := reply{err: errNoBatches}
-	if server.mayShare(call) {
-		result = server.share(ctx, r, call.Timeout, call.GivesBack)
-	}
-	if result.err == errNoBatches {
+	if !call.mayShare() {
 		result = server.postAlone(ctx, r, call.Timeout)
+	}
+	for result.err == errNoBatches {
+		result = server.share(ctx, r, call)
+	}
+	if result.status == 200 {
+		historyIn(ctx).begin(cluster)
 	}
 	return c.conclude(server, call, result, answer)
 }
 
-func (s *Server) mayShare(call Call) bool {
-	return !call.GoesAlone && call.Timeout > 0 && !s.lacksBatches.Load()
-}
+func (c Call) mayShare() bool { return !c.GoesAlone && c.Timeout > 0 }
 
 func (c *Cluster) conclude(server *Server, call Call, result reply, answer any) error {
 	if result.err != nil {
@@ -290,14 +302,15 @@ func (c *Cluster) OpenStream(ctx context.Context, server *Server, call Call) (*S
 		return nil, s.refusal(response.StatusCode, body)
 	}
 	c.onAnswer(server)
+	historyIn(ctx).begin(h.cluster)
 	s.lines = bufio.NewScanner(response.Body)
 	s.lines.Buffer(nil, bodyBytesMax)
 	return s, nil
 }
 
-// Next decodes the next message, for which it waits up to silenceMax. A stream never ends without an error.
+// Next decodes the next message, unless no byte comes for silenceMax. A stream never ends without an error.
 func (s *Stream) Next(silenceMax time.Duration, message any) error {
-	s.connection.giveUpAfter(silenceMax)
+	s.connection.giveUpAfterSilence(silenceMax)
 	for s.lines.Scan() {
 		if len(bytes.TrimSpace(s.lines.Bytes())) == 0 {
 			continue

@@ -8,18 +8,21 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"sync"
 	"time"
+
+	"conclave.example/conclave/internal/limits"
 )
 
 const (
 	// A server's responses stay far below this size.
 	bodyBytesMax = 64 << 20
-	// Servers close a connection that is idle for a minute. A request that raced with that would have an unknown outcome.
-	idleMax = 30 * time.Second
 	// A connection that was used this recently is not asked whether it is still open.
 	freshFor = 2 * time.Millisecond
 	// A connection keeps buffers of this size, which hold a usual batch.
 	bufferBytes = 16 << 10
+	// Responses that only inform, such as 103, may come before the real one.
+	headsMax = 16
 )
 
 // A connection carries one HTTP/1.1 exchange at a time.
@@ -34,6 +37,10 @@ type connection struct {
 	usedAt time.Time
 	buffer []byte // for requests
 	lines  []byte // for the answers to batches
+
+	mu       sync.Mutex
+	patience time.Duration // Each sign of life allows this much more time. It is zero if the limit is fixed.
+	heardAt  time.Time     // the last sign of life in this exchange, or zero
 }
 
 type request struct {
@@ -51,16 +58,47 @@ func (c *connection) close() { c.socket.Close() }
 
 func (c *connection) isReusable() bool {
 	idle := time.Since(c.usedAt)
-	return idle < freshFor || idle < idleMax && c.reader.Buffered() == 0 && isQuiet(c.socket)
+	return idle < freshFor || idle < limits.IdleMax && c.reader.Buffered() == 0 && isQuiet(c.socket)
 }
 
 // giveUpAfter limits the reads and writes from now on. Zero removes the limit.
-func (c *connection) giveUpAfter(timeout time.Duration) {
+func (c *connection) giveUpAfter(timeout time.Duration) { c.limit(timeout, 0) }
+
+// giveUpAfterSilence is like giveUpAfter, but each sign of life renews the limit, because a large message can take long.
+func (c *connection) giveUpAfterSilence(patience time.Duration) { c.limit(patience, patience) }
+
+func (c *connection) limit(timeout, patience time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.patience, c.heardAt = patience, time.Time{}
 	var deadline time.Time
 	if timeout > 0 {
 		deadline = time.Now().Add(timeout)
 	}
 	c.socket.SetDeadline(deadline) // If this fails, so does the next read.
+}
+
+func (c *connection) onHeard() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.patience > 0 {
+		c.heardAt = time.Now()
+		c.socket.SetDeadline(c.heardAt.Add(c.patience))
+	}
+}
+
+func (c *connection) lastHeard() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.heardAt
+}
+
+func (c *connection) Read(buffer []byte) (int, error) {
+	count, err := c.stream.Read(buffer)
+	if count > 0 {
+		c.onHeard()
+	}
+	return count, err
 }
 
 func (c *connection) lineBuffer() []byte {
@@ -91,7 +129,12 @@ func (c *connection) send(r request) (*http.Response, error) {
 	if _, err := c.stream.Write(text); err != nil {
 		return nil, err
 	}
-	return http.ReadResponse(c.reader, nil)
+	for range headsMax {
+		if response, err := http.ReadResponse(c.reader, nil); err != nil || response.StatusCode >= 200 {
+			return response, err
+		}
+	}
+	return nil, errors.New("it only informs, and never answers")
 }
 
 // post returns the response's status and body, and whether the connection can carry another request.

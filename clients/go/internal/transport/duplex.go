@@ -11,15 +11,12 @@ import (
 	"sync"
 	"time"
 
+	"conclave.example/conclave/internal/limits"
 	"conclave.example/conclave/internal/wire"
 )
 
-const (
-	// StreamRequestBytesMax is the size beyond which a request had better go on a connection of its own.
-	StreamRequestBytesMax = 16 << 10
-	// Proxies and firewalls drop connections that are idle for long.
-	pingIntervalMax = 10 * time.Second
-)
+// Proxies and firewalls drop connections that are idle for long.
+const pingIntervalMax = 10 * time.Second
 
 var errStreamEnded = errors.New("it ended the stream")
 
@@ -153,8 +150,8 @@ func (d *Duplex) judge(silence, patience time.Duration) time.Duration {
 	switch {
 	case silence >= patience:
 		d.fail(os.ErrDeadlineExceeded)
-	case silence < suspectAfter:
-		return min(suspectAfter, patience) - silence
+	case silence < limits.SuspectAfter:
+		return min(limits.SuspectAfter, patience) - silence
 	case len(d.cluster.Endpoints) > 1:
 		inquiry := d.cluster.inquireAbout(d.endpoint)
 		d.cluster.Go(func() {
@@ -163,7 +160,7 @@ func (d *Duplex) judge(silence, patience time.Duration) time.Duration {
 			}
 		})
 	}
-	return min(max(inquiryIntervalMin, silence/4), patience-silence)
+	return min(max(limits.InquiryIntervalMin, silence/4), patience-silence)
 }
 
 // requestBody gives net/http all that is ready, which it writes in one piece.

@@ -30,6 +30,7 @@ const AnswerTooLarge = "APPLIED_BUT_ANSWER_TOO_LARGE"
 type NoAnswer struct {
 	Message string
 	NotSent bool // The request never left this process, or never reached its cluster.
+	TooSlow bool // The call was still advancing when its caller's time was up.
 }
 
 func (n *NoAnswer) Error() string { return n.Message }
@@ -46,8 +47,12 @@ func MayHaveBeenApplied(err error) bool {
 	return ok && !silence.NotSent
 }
 
-func notSent(err error) *NoAnswer  { return &NoAnswer{Message: describe(err), NotSent: true} }
-func noAnswer(err error) *NoAnswer { return &NoAnswer{Message: describe(err)} }
+func notSent(err error) *NoAnswer { return &NoAnswer{Message: describe(err), NotSent: true} }
+func noAnswer(err error) *NoAnswer {
+	return &NoAnswer{Message: describe(err), TooSlow: err == errTooSlow}
+}
+
+var errTooSlow = errors.New("the call was still under way when its time was up")
 
 // describe says why a server could not be used.
 func describe(err error) string {

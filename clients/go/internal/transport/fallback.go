@@ -8,12 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"conclave.example/conclave/internal/limits"
 	"conclave.example/conclave/internal/wire"
 )
 
 const (
-	// One failure may be an accident, such as a connection that was cut.
-	streamTries = 2
 	// A proxy that waits for the end of a request never answers a stream.
 	greetingPatienceMax = time.Second
 	// A client that is known to be behind such a proxy must not spend its TTL on finding that out again.
@@ -40,13 +39,13 @@ type fallback struct {
 // at this server while JSON works. The probe comes first, so a server that is down or frozen is never taken for a proxy.
 func (c *Cluster) OpenDuplex(ctx context.Context, server *Server, opening Opening) (*Duplex, error) {
 	var failure error
-	for tries := 0; ; tries++ {
+	for evidence := 0; ; {
 		begunAt := time.Now()
 		err := c.Post(ctx, server, opening.Probe, &struct{}{})
-		if refusal := AsRefusal(err); err != nil && (refusal == nil || tries > 0 && refusal.IsServerTrouble()) {
+		if refusal := AsRefusal(err); err != nil && (refusal == nil || evidence > 0 && refusal.IsServerTrouble()) {
 			return nil, err
 		}
-		if tries == streamTries {
+		if evidence >= limits.StreamCuts {
 			c.fallback.isInUse.Store(true)
 			c.fallback.report.Do(func() {
 				c.Logger.Warn("Conclave: gRPC does not get through, so the client falls back to JSON, which is slower and needs "+
@@ -59,9 +58,16 @@ func (c *Cluster) OpenDuplex(ctx context.Context, server *Server, opening Openin
 			return nil, err
 		}
 		var d *Duplex
-		if d, failure = c.greet(ctx, server, opening, h, c.greetingPatience(opening, time.Since(begunAt))); failure == nil {
+		greetedAt, patience := time.Now(), c.greetingPatience(opening, time.Since(begunAt))
+		if d, failure = c.greet(ctx, server, opening, h, patience); failure == nil {
 			c.fallback.isInUse.Store(false)
 			return d, nil
+		}
+		// A cut may be an accident, and costs little time. So it counts for less, unless a proxy is known to be there.
+		if time.Since(greetedAt) >= patience || c.fallback.isInUse.Load() {
+			evidence += limits.StreamCuts / limits.StreamTries
+		} else {
+			evidence++
 		}
 		// An old connection may work while no new one does, as when a certificate is no longer trusted.
 		for idle := server.takeIdle(); idle != nil; idle = server.takeIdle() {
@@ -75,7 +81,7 @@ func (c *Cluster) greetingPatience(opening Opening, probeTook time.Duration) tim
 	if c.fallback.isInUse.Load() {
 		patience = greetingPatienceAfterFallback
 	}
-	return min(patience+greetingRoundTrips*probeTook, opening.Probe.Timeout/streamTries)
+	return min(patience+greetingRoundTrips*probeTook, opening.Probe.Timeout/limits.StreamTries)
 }
 
 func (c *Cluster) headersFor(ctx context.Context, server *Server, call Call) (headers, error) {

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"conclave.example/conclave/internal/limits"
 )
 
 const (
@@ -147,7 +149,7 @@ func (c *Cluster) startSearch() *search {
 		return nil
 	case last != nil && !last.hasEnded():
 		return last
-	case last != nil && len(last.found) == 0 && time.Since(last.endedAt) < silenceMax:
+	case last != nil && len(last.found) == 0 && time.Since(last.endedAt) < limits.SurveySilenceMax:
 		return nil
 	}
 	s, learned := &search{cluster: m.cluster}, m.learned
@@ -178,7 +180,7 @@ func (c *Cluster) findAmong(ctx context.Context, learned []string, cluster Clust
 				}
 			case name == cluster:
 				if found = append(found, reply.endpoint); patience == nil {
-					patience = time.After(silenceMax)
+					patience = time.After(limits.SurveySilenceMax)
 				}
 			}
 		}

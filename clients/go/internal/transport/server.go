@@ -7,8 +7,9 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"conclave.example/conclave/internal/limits"
 )
 
 // A Server is a pool of connections to one endpoint.
@@ -20,7 +21,6 @@ type Server struct {
 	search *search
 
 	smallCalls, largeCalls, callsThatGiveBack lane
-	lacksBatches                              atomic.Bool
 
 	mu       sync.Mutex
 	idle     []*connection
@@ -87,7 +87,7 @@ func (s *Server) putBack(c *connection) {
 	c.usedAt = time.Now()
 	s.idle = append(s.idle, c)
 	// The connections of a burst sink to the bottom, where nobody would take them again.
-	for time.Since(s.idle[0].usedAt) > idleMax && len(s.idle) > 1 {
+	for time.Since(s.idle[0].usedAt) > limits.IdleMax && len(s.idle) > 1 {
 		s.idle[0].close()
 		s.idle = s.idle[1:]
 	}
@@ -117,7 +117,8 @@ func (s *Server) connect(ctx context.Context) (*connection, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &connection{socket: socket, stream: stream, reader: bufio.NewReader(stream), host: s.Endpoint}
+	c := &connection{socket: socket, stream: stream, host: s.Endpoint}
+	c.reader = bufio.NewReader(c)
 	if s.isLearned() {
 		if err := s.verify(ctx, c); err != nil {
 			c.close()
@@ -157,7 +158,11 @@ func (s *Server) dial(ctx context.Context, host, port string) (socket net.Conn, 
 	}
 	// Renewals and heartbeats show whether the server is there, so TCP's own probes are not needed.
 	dialer := net.Dialer{KeepAlive: -1}
-	for _, address := range addresses {
+	for i, address := range addresses {
+		// An address that drops all packets must leave time for the others.
+		if dialer.Timeout = 0; i < len(addresses)-1 {
+			dialer.Timeout = min(limits.AddressPatience, s.cluster.AttemptTimeout()/2)
+		}
 		if socket, err = dialer.DialContext(ctx, "tcp", net.JoinHostPort(address, port)); err == nil {
 			s.mu.Lock()
 			s.address = address

@@ -6,14 +6,12 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"conclave.example/conclave/internal/limits"
 )
 
 // A leader whose machine has died closes no connection, so its calls would wait for their whole timeout. The other
-// servers know sooner. A call that is unanswered for suspectAfter asks them whether they have replaced its server.
-const (
-	suspectAfter       = 200 * time.Millisecond
-	inquiryIntervalMin = 100 * time.Millisecond
-)
+// servers know sooner. A call that is unanswered for limits.SuspectAfter asks them whether they have replaced its server.
 
 var errReplaced = errors.New("it was replaced as the leader")
 
@@ -29,7 +27,7 @@ func (c *Cluster) watchSilence(endpoint string, connection *connection) (stop fu
 		return func() {}
 	}
 	answered, ended := make(chan struct{}), make(chan struct{})
-	timer := time.AfterFunc(suspectAfter, func() {
+	timer := time.AfterFunc(limits.SuspectAfter, func() {
 		defer close(ended)
 		if c.waitForReplacement(endpoint, answered) {
 			connection.giveUpAfter(time.Nanosecond)
@@ -43,8 +41,25 @@ func (c *Cluster) watchSilence(endpoint string, connection *connection) (stop fu
 	}
 }
 
+// escort keeps the exchange of a large request from timing out. Kernels and proxies hide how far an upload has come. So it
+// gets time by its size, for as long as its server answers on another connection.
+func (s *Server) escort(upload *connection, size int, patience time.Duration) (stop func()) {
+	if size <= limits.SmallBytesMax {
+		return func() {}
+	}
+	ctx, cancel := context.WithTimeout(s.cluster.background, time.Duration(size)*time.Second/limits.UploadRateMin)
+	s.cluster.Go(func() {
+		for Sleep(ctx, patience/3) {
+			if s.postAlone(ctx, identifyRequest, patience).status == 200 && ctx.Err() == nil {
+				upload.onHeard()
+			}
+		}
+	})
+	return cancel
+}
+
 func (c *Cluster) waitForReplacement(endpoint string, answered <-chan struct{}) bool {
-	for since := time.Now().Add(-suspectAfter); ; {
+	for since := time.Now().Add(-limits.SuspectAfter); ; {
 		inquiry := c.inquireAbout(endpoint)
 		select {
 		case <-answered:
@@ -57,7 +72,7 @@ func (c *Cluster) waitForReplacement(endpoint string, answered <-chan struct{}) 
 		select {
 		case <-answered:
 			return false
-		case <-time.After(max(inquiryIntervalMin, time.Since(since)/4)):
+		case <-time.After(max(limits.InquiryIntervalMin, time.Since(since)/4)):
 		}
 	}
 }
@@ -67,7 +82,7 @@ func (c *Cluster) inquireAbout(silent string) *flight {
 	i := &c.inquiries
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if latest := i.latest[silent]; latest == nil || latest.hasEnded() && time.Since(latest.endedAt) >= inquiryIntervalMin {
+	if latest := i.latest[silent]; latest == nil || latest.hasEnded() && time.Since(latest.endedAt) >= limits.InquiryIntervalMin {
 		others := slices.DeleteFunc(slices.Clone(c.Endpoints), func(endpoint string) bool { return endpoint == silent })
 		i.count++
 		witness := others[i.count%len(others)]
@@ -77,7 +92,7 @@ func (c *Cluster) inquireAbout(silent string) *flight {
 }
 
 func (c *Cluster) askWitness(ctx context.Context, witness, silent string) error {
-	ctx, cancel := context.WithTimeout(ctx, silenceMax)
+	ctx, cancel := context.WithTimeout(ctx, limits.SurveySilenceMax)
 	defer cancel()
 	answer, err := c.identify(ctx, witness)
 	c.choice.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"conclave.example/conclave/internal/limits"
 	"conclave.example/conclave/internal/reasons"
 	"conclave.example/conclave/internal/wire"
 )
@@ -28,13 +29,20 @@ const (
 var ErrBehind = errors.New("the reader has fallen behind")
 
 type watchHubs struct {
-	mu         sync.Mutex // also guards the users of each hub
-	byEndpoint map[string]*watchHub
+	mu    sync.Mutex // also guards the users of each hub
+	byKey map[hubKey]*watchHub
+}
+
+// A stream names one cluster, so watches of different histories cannot share it.
+type hubKey struct {
+	endpoint string
+	cluster  ClusterName
 }
 
 // A watchHub is what the watches of keys share at one endpoint: one Watch stream, and the connections for their reads. It
 // never waits for a reader. It ends with its stream or its last user, and the watches then resume by themselves.
 type watchHub struct {
+	key    hubKey
 	server *Server
 	ctx    context.Context
 	end    context.CancelCauseFunc
@@ -65,12 +73,13 @@ type Subscription struct {
 func (c *Cluster) Subscribe(ctx context.Context, server *Server) *Subscription {
 	c.watchHubs.mu.Lock()
 	defer c.watchHubs.mu.Unlock()
-	h := c.watchHubs.byEndpoint[server.Endpoint]
+	key := hubKey{server.Endpoint, historyIn(ctx).name()}
+	h := c.watchHubs.byKey[key]
 	if h == nil || h.ctx.Err() != nil || h.server.learnedFrom != server.learnedFrom {
 		h = &watchHub{server: &Server{Endpoint: server.Endpoint, cluster: c, learnedFrom: server.learnedFrom, search: server.search},
-			created: map[wire.Int]*Subscription{}}
+			key: key, created: map[wire.Int]*Subscription{}}
 		h.ctx, h.end = context.WithCancelCause(c.background)
-		c.watchHubs.byEndpoint[server.Endpoint] = h
+		c.watchHubs.byKey[key] = h
 	}
 	h.users++
 	return &Subscription{hub: h, ctx: ctx, hasNews: make(chan struct{}, 1)}
@@ -94,7 +103,7 @@ func (s *Subscription) Post(call Call, answer any) error {
 // Start creates the watch on the stream. It returns false without an error if the watch must use JSON instead.
 func (s *Subscription) Start(request wire.WatchCreateRequest, probe Call) (bool, error) {
 	h := s.hub
-	if len(request.Key)+len(request.RangeEnd) > StreamRequestBytesMax {
+	if len(request.Key)+len(request.RangeEnd) > limits.SmallBytesMax {
 		return false, nil
 	}
 	if err := h.open(probe).wait(s.ctx); err != nil {
@@ -152,8 +161,8 @@ func (s *Subscription) Close() {
 		return
 	}
 	h.end(nil)
-	if h.server.close(); hubs.byEndpoint[h.server.Endpoint] == h {
-		delete(hubs.byEndpoint, h.server.Endpoint)
+	if h.server.close(); hubs.byKey[h.key] == h {
+		delete(hubs.byKey, h.key)
 	}
 }
 
@@ -166,6 +175,7 @@ func (h *watchHub) open(probe Call) *flight {
 		return last
 	}
 	c := h.server.cluster
+	probe.cluster = h.key.cluster
 	h.opening = c.startFlight(func(context.Context) error {
 		stream, err := c.OpenDuplex(h.ctx, h.server, Opening{"/etcdserverpb.Watch/Watch", probe, progressRequest})
 		h.mu.Lock()
