@@ -8,6 +8,7 @@ import conclave.client.transport.NoAnswer;
 import conclave.client.transport.Opening;
 import conclave.client.transport.Source;
 import conclave.client.wire.Codecs;
+import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import java.util.HashMap;
 import java.util.List;
@@ -17,6 +18,9 @@ import java.util.function.Consumer;
 /** Carries a session's operations and events at one server. Opening, renewing and closing are calls beside it. Callers hold the monitor. */
 interface Attachment extends Source {
   void operate(Request request);
+
+  /** Drops an operation that it still holds back. */
+  default void withdraw(long sequence) {}
 
   /** Returns whether the session's calls must reach the same server. */
   boolean bindsCalls();
@@ -54,7 +58,7 @@ interface Attachment extends Source {
     @Override
     public void operate(Request request) {
       byte[] message = Codecs.SESSION_REQUEST.encode(request.forStream(session));
-      if (message.length > (request.kind().startsWith("enqueue") ? Duplex.REQUEST_BYTES_MAX : CLAIM_BYTES_MAX)) {
+      if (message.length > (request.kind().startsWith("enqueue") ? Limits.SMALL_BYTES_MAX : CLAIM_BYTES_MAX)) {
         call.accept(request);
         return;
       }
@@ -64,6 +68,12 @@ interface Attachment extends Source {
         newer.put(request.sequence(), request);
       }
       stream.send(request.sequence(), message, request.givesBack());
+    }
+
+    @Override
+    public void withdraw(long sequence) {
+      stream.withdraw(sequence);
+      newer.remove(sequence);
     }
 
     @Override
@@ -123,9 +133,6 @@ interface Attachment extends Source {
 
   /** The fall-back: a stream of events in JSON, and a call for each operation. */
   record InJson(Attempt events, Consumer<Request> call) implements Attachment {
-    /** Servers send a heartbeat every 10 seconds, so an event stream that is silent for this long is dead. */
-    private static final double SILENCE_MAX = 25;
-
     @Override
     public void operate(Request request) {
       call.accept(request);
@@ -135,7 +142,7 @@ interface Attachment extends Source {
     public Message poll() throws NoAnswer {
       Message event = events.poll();
       if (event != null && event.has("attached")) {
-        events.extendPatience(SILENCE_MAX);
+        events.extendPatience(Limits.EVENT_SILENCE_MAX);
       }
       return event;
     }

@@ -10,6 +10,7 @@ import conclave.client.runtime.Steps;
 import conclave.client.runtime.Threads;
 import conclave.client.transport.Cluster;
 import conclave.client.transport.Effect;
+import conclave.client.transport.History;
 import conclave.client.transport.Settings;
 import conclave.client.wire.Message;
 import java.util.HashMap;
@@ -126,6 +127,11 @@ final class Engine {
   /** Neither close() nor an interrupt keeps work that is ending from saving its state. */
   Message call(String path, Message request, Effect effect) {
     return calling(path, request, effect).awaitUninterruptibly();
+  }
+
+  Message readPage(String path, Message request, History history) {
+    refuseIf(isShuttingDown);
+    return cluster.read(path, request, history).awaitUninterruptibly();
   }
 
   Steps<Message> calling(String path, Message request, Effect effect) {

@@ -7,6 +7,7 @@ import conclave.client.runtime.Monitor;
 import conclave.client.runtime.Steps;
 import conclave.client.runtime.Waker;
 import conclave.client.transport.Failover;
+import conclave.client.transport.History;
 import conclave.client.transport.NoAnswer;
 import conclave.client.transport.Post;
 import conclave.client.transport.Refusals;
@@ -38,6 +39,7 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
   private final Monitor.Signal changed;
   // Only the steps use these.
   private Failover.Target target;
+  private History history = new History();
   private Source attempt;
   private boolean wasCutShort;
   private double retryAt = Double.NEGATIVE_INFINITY;
@@ -60,21 +62,28 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
   /** Handles an answer or a message of the stream. If an Error cuts this short, begin() follows. */
   abstract void onMessage(Message message) throws NoAnswer;
 
+  /** Forgets its place, because the cluster has another history now. Returns false if it must end instead. */
+  abstract boolean startOver();
+
   final void start() {
     engine.add(this);
     engine.threads.inBackground(this);
   }
 
   final void ask(String path, Message request) {
-    attempt = engine.cluster.post(target.endpoint(), new Post(Post.Kind.CALL, path, request, engine.settings.timeout() / 3), waker);
+    post(new Post(Post.Kind.CALL, path, request, engine.settings.timeout() / 3));
   }
 
   final void listen(String path, Message... requests) {
-    attempt = engine.cluster.post(target.endpoint(), Post.watch(path, List.of(requests), engine.settings.timeout()), waker);
+    post(Post.watch(path, List.of(requests), engine.settings.timeout()));
+  }
+
+  private void post(Post post) {
+    attempt = engine.cluster.post(target.endpoint(), post.within(history), waker);
   }
 
   final void watch(Message create) {
-    attempt = engine.cluster.watch(target.endpoint(), create, waker);
+    attempt = engine.cluster.watch(target.endpoint(), history, create, waker);
   }
 
   /** The server has shown that it can serve this watch. */
@@ -197,7 +206,10 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
       return message != null;
     } catch (NoAnswer | RejectedException error) {
       if (error instanceof RejectedException refusal && !Refusals.isServerTrouble(refusal)) {
-        throw refusal;
+        if (!refusal.reason().equals("PLACE_UNKNOWN") || !startOver()) {
+          throw refusal;
+        }
+        history = new History();
       }
       if (error instanceof NoAnswer end && end.isBehind()) {
         leave(0);

@@ -55,6 +55,12 @@ public final class GroupWatch implements AutoCloseable {
     }
 
     @Override
+    boolean startOver() {
+      number = 0;
+      return true;
+    }
+
+    @Override
     void onMessage(Message change) {
       onServed();
       parts.add(change);

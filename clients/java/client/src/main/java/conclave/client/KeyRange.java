@@ -1,7 +1,9 @@
 package conclave.client;
 
+import conclave.client.runtime.Clock;
 import conclave.client.transport.Cluster;
-import conclave.client.transport.Effect;
+import conclave.client.transport.History;
+import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -9,12 +11,6 @@ import java.util.List;
 
 /** One key, or all keys that begin with a prefix. */
 record KeyRange(Bytes start, boolean isPrefix) {
-  private static final int FIRST_PAGE_KEYS = 256;
-  private static final int PAGE_KEYS_MAX = 10_000;
-  private static final int PAGE_BYTES = 1 << 20;
-  /** A read whose revision is compacted between two pages starts over, up to this many times. */
-  private static final int RESTARTS_MAX = 3;
-
   static KeyRange of(Bytes key) {
     return new KeyRange(key, false);
   }
@@ -46,15 +42,15 @@ record KeyRange(Bytes start, boolean isPrefix) {
   }
 
   Keys read(Engine engine) {
-    for (int restarts = 0; ; restarts++) {
+    for (int reads = 1; ; reads++) {
       try {
         return readPages(engine);
       } catch (RejectedException refusal) {
-        // This is OUT_OF_RANGE, which also follows a restore.
-        if (!refusal.reason().equals("GRPC_11")) {
+        // The first is OUT_OF_RANGE.
+        if (!refusal.reason().equals("GRPC_11") && !refusal.reason().equals("PLACE_UNKNOWN")) {
           throw refusal;
         }
-        if (restarts == RESTARTS_MAX) {
+        if (reads == Limits.PREFIX_READS_MAX) {
           throw new NotAppliedException("COMPACTED", "the history was compacted each time before all keys had been read");
         }
       }
@@ -64,14 +60,16 @@ record KeyRange(Bytes start, boolean isPrefix) {
   private Keys readPages(Engine engine) {
     List<KeyValue> found = new ArrayList<>();
     Message request = toMessage();
+    History history = new History();
     long revision = 0;
-    for (long limit = FIRST_PAGE_KEYS; ; ) {
+    for (long limit = Limits.FIRST_PAGE_KEYS; ; ) {
+      double askedAt = Clock.now();
       Message page;
       try {
-        page = engine.call(Cluster.RANGE_PATH, request.with(Message.of("limit", limit, "revision", revision)), Effect.READ);
-      } catch (RejectedException refusal) {
-        // This is RESOURCE_EXHAUSTED, for an answer that is too large.
-        if (!refusal.reason().equals("GRPC_8") || limit == 1) {
+        page = engine.readPage(Cluster.RANGE_PATH, request.with(Message.of("limit", limit, "revision", revision)), history);
+      } catch (RejectedException | NotAppliedException refusal) {
+        // The page may be too large for one answer, which is RESOURCE_EXHAUSTED, or for the link.
+        if (!List.of("GRPC_8", "TIMED_OUT").contains(refusal.reason()) || limit == 1) {
           throw refusal;
         }
         limit = Math.max(1, limit / 8);
@@ -83,7 +81,9 @@ record KeyRange(Bytes start, boolean isPrefix) {
         return new Keys(List.copyOf(found), revision);
       }
       long bytes = keys.stream().mapToLong(each -> (long) each.key().size() + each.value().size()).sum();
-      limit = Math.max(1, Math.min(Math.min(2 * limit, PAGE_KEYS_MAX), (long) PAGE_BYTES * keys.size() / bytes));
+      // The next page should take no more than a third of the timeout.
+      double growth = Math.min(Math.min(4, (double) Limits.PAGE_BYTES / bytes), engine.settings.timeout() / 3 / (Clock.now() - askedAt));
+      limit = Math.max(1, Math.min((long) (keys.size() * growth), Limits.PAGE_KEYS_MAX));
       Bytes last = keys.get(keys.size() - 1).key();
       request.set("key", Arrays.copyOf(last.toArray(), last.size() + 1));
     }

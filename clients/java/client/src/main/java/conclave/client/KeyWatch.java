@@ -29,7 +29,7 @@ public final class KeyWatch implements AutoCloseable {
    * Waits for the next change. Returns nothing once the watch or the client is closed.
    *
    * @throws RejectedException with the reason COMPACTED if the cluster no longer has the changes, or PLACE_UNKNOWN if it was restored from
-   *     a backup. Read the keys again, and watch from there
+   *     a backup or built anew. Read the keys again, and watch from there
    */
   public Optional<Change> next() throws InterruptedException {
     return changes.next(Clock.NEVER);
@@ -71,6 +71,11 @@ public final class KeyWatch implements AutoCloseable {
     void begin() {
       isListening = false;
       ask(Cluster.TXN_PATH, new Message());
+    }
+
+    @Override
+    boolean startOver() {
+      return false;
     }
 
     @Override

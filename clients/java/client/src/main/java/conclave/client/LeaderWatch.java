@@ -50,6 +50,12 @@ public final class LeaderWatch implements AutoCloseable {
     }
 
     @Override
+    boolean startOver() {
+      last = null;
+      return true;
+    }
+
+    @Override
     void onMessage(Message message) {
       onServed();
       Leadership leadership = new Leadership(leaderIn(message));

@@ -101,7 +101,7 @@ final class Session {
     return result;
   }
 
-  /** Returns the answer to an operation. If its outcome is unknown at the timeout, it continues in the background. */
+  /** Returns the answer to an operation. One that is still in doubt at the timeout is dropped. */
   Message perform(String kind, Message body) {
     return performing(all -> all.submit(kind, body)).awaitUninterruptibly();
   }
@@ -154,6 +154,7 @@ final class Session {
         advance();
       } else if (!result.isDone() && now() >= giveUpAt) {
         String why = operation.lastRefusal().isEmpty() ? link.failover.trouble() : operation.lastRefusal();
+        change(() -> link.withdraw(operations.drop(operation)));
         throw new UnknownOutcomeException("TIMED_OUT", why);
       }
     }

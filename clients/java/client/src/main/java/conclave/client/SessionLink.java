@@ -15,6 +15,7 @@ import conclave.client.transport.NoAnswer;
 import conclave.client.transport.Opening;
 import conclave.client.transport.Post;
 import conclave.client.transport.Source;
+import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import conclave.client.wire.Reasons;
 import java.util.HashSet;
@@ -24,8 +25,6 @@ import java.util.function.Consumer;
 
 /** Connects a SessionCore to the servers, with an attachment and the calls beside it. Callers hold the monitor. */
 final class SessionLink {
-  /** Behind a load balancer, a call tries this many connections to find the server that has the event stream. */
-  private static final int CONNECTION_TRIES = 32;
   /** A shorter silence, in seconds, says nothing against a server. */
   private static final double SILENCE_MIN = 0.4;
 
@@ -73,6 +72,17 @@ final class SessionLink {
     Call call = new Call(request);
     calls.add(call);
     call.begin();
+  }
+
+  /** Stops sending the operation with this number. Zero stands for none. */
+  void withdraw(long sequence) {
+    if (sequence != 0) {
+      attachment.withdraw(sequence);
+      for (Call call : calls.stream().filter(each -> each.request.sequence() == sequence).toList()) {
+        call.cancel();
+        calls.remove(call);
+      }
+    }
   }
 
   /** Starts over with the same server, as after an Error in this process, which may have cost a call or an event. */
@@ -132,7 +142,9 @@ final class SessionLink {
     void begin() {
       if (request.kind().equals("attach")) {
         // The probe is a renewal that the session does not count, because it has yet to hear what it has lost.
-        Post probe = new Post(Post.Kind.ALONE, pathOf("keep_alive"), Message.of("identity", identity()), engine.settings.attemptTimeout());
+        // In jeopardy it names no session. If only answers are lost, probes would keep the claims taken while no release can be sent.
+        Message named = now() < core.safeUntil() ? identity() : new Message();
+        Post probe = new Post(Post.Kind.ALONE, pathOf("keep_alive"), Message.of("identity", named), engine.settings.attemptTimeout());
         opening = new Opening(engine.cluster, target.endpoint(), Attachment.OnStream.METHOD, probe, onNews);
       } else {
         attempt = post();
@@ -209,7 +221,7 @@ final class SessionLink {
           onMessage(message);
         }
       } catch (RejectedException refusal) {
-        if (refusal.reason().equals("NOT_ATTACHED") && tries < CONNECTION_TRIES && !request.kind().equals("attach")) {
+        if (refusal.reason().equals("NOT_ATTACHED") && tries < Limits.CONNECTION_TRIES && !request.kind().equals("attach")) {
           begin();
         } else {
           finish(() -> onRefusal(refusal));

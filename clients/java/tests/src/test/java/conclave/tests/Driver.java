@@ -153,6 +153,9 @@ final class Driver {
       }
       case "enqueue" -> {
         Batch batch = client.batch(name).add(NewTask.of(value).named(command.text("task")));
+        for (int number = 1; number < command.number("together"); number++) {
+          batch.add(NewTask.of(value).named(command.text("task") + number));
+        }
         tell("enqueued", name, "result", (command.flag("if_absent") ? batch.ifAbsent() : batch).commit().get(0).result().name());
       }
       case "create_schedule" -> createSchedule(command, name);

@@ -82,6 +82,7 @@ final class Merging {
     }
     Operation merged = new Operation("enqueue_many", Message.of("queue", queueOf(first), "tasks", tasks));
     merged.parts = parts;
+    parts.forEach(part -> part.whole = merged);
     merged.mergedBytes = size;
     return merged;
   }

@@ -42,6 +42,8 @@ public final class Operation {
   String series;
   /** This is null except for a merged enqueue. */
   List<Operation> parts;
+  /** The merged enqueue that it is a part of, or null. */
+  Operation whole;
 
   // The remaining fields belong to operations that make a claim.
   ClaimName name;

@@ -67,6 +67,11 @@ public final class Operations {
   private long lastSequence;
   private boolean hasEnded;
 
+  // The oldest release without any answer, and since when and how often renewals have overtaken it.
+  private Operation overtaken;
+  private double overtakenSince;
+  private int overtakings;
+
   Operations(Queue<Event> events) {
     this.events = events;
   }
@@ -158,6 +163,39 @@ public final class Operations {
     }
     finish(operation, Outcome.NOT_APPLIED, "TIMED_OUT", "");
     return true;
+  }
+
+  /**
+   * Ends an operation in doubt whose caller has gone, before its number holds up the session. Returns that number once no other caller
+   * shares it, or else zero. Claims and giving back go on, and a worker's new capacity is part of giving back.
+   */
+  public long drop(Operation operation) {
+    if (operation.stage == Stage.FINISHED || !(operation.kind.startsWith("enqueue") || operation.kind.equals("update"))) {
+      return 0;
+    }
+    finish(operation, Outcome.OUTCOME_UNKNOWN, "TIMED_OUT", "");
+    boolean wasLast = operation.whole != null && operation.whole.parts.stream().allMatch(part -> part.stage == Stage.FINISHED);
+    return wasLast ? drop(operation.whole) : operation.sequence;
+  }
+
+  /** Notes a renewal, and returns whether renewals have overtaken one unanswered release for a whole TTL. */
+  boolean isReleaseStuck(double now, double ttl) {
+    if (unanswered.isEmpty() && givingBack.isEmpty()) {
+      return false; // The usual renewal needs no memory for this.
+    }
+    Operation oldest = Stream.concat(unanswered.values().stream(), givingBack.stream())
+        .filter(each -> GIVING_BACK.contains(each.kind)).findFirst().orElse(null);
+    if (oldest != overtaken) {
+      overtaken = oldest;
+      overtakenSince = now;
+      overtakings = 0;
+    }
+    return oldest != null && ++overtakings >= Limits.STUCK_RELEASE_RENEWALS && now >= overtakenSince + ttl;
+  }
+
+  /** Answers may wait behind these, which can be large. */
+  void onNewAssignments() {
+    overtaken = null;
   }
 
   private Operation withdraw(Operation claim, String kind, Message body) {
@@ -309,6 +347,9 @@ public final class Operations {
       return;
     }
     operation.attemptsInDoubt--;
+    if (operation == overtaken) {
+      overtaken = null;
+    }
     if (operation.parts != null && operation.attemptsInDoubt == 0) {
       split(now, operation, reason, message);
     } else if (Reasons.TRANSIENT.contains(reason)
@@ -333,6 +374,10 @@ public final class Operations {
   private void split(double now, Operation merged, String reason, String message) {
     unanswered.remove(merged.sequence);
     for (Operation part : merged.parts) {
+      part.whole = null;
+      if (part.stage == Stage.FINISHED) {
+        continue;
+      }
       part.stage = Stage.READY;
       part.mergedBytes = 0;
       if (Reasons.TRANSIENT.contains(reason)) {

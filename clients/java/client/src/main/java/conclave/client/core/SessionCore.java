@@ -175,6 +175,10 @@ public final class SessionCore {
       double until = Math.max(safeUntil, sentAt + ttl);
       safeUntil = until;
       state = now < until ? State.SAFE : State.JEOPARDY;
+      // Only expiry can free that claim. Closing would hand the others on before their work has stopped.
+      if (operations.isReleaseStuck(now, ttl)) {
+        end(State.EXPIRED, "JEOPARDY", "the session was given up, because a release got no answer for a whole TTL", false);
+      }
     }
   }
 
@@ -244,6 +248,9 @@ public final class SessionCore {
   }
 
   private void onItems(Message items, long revision) {
+    if (!items.flag("whole")) {
+      operations.onNewAssignments();
+    }
     for (String part : List.of("yours", "wanted")) {
       List<Message> joined = partialItems.messages(part);
       joined.addAll(items.messages(part));

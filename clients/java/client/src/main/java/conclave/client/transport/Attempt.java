@@ -6,6 +6,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 
 /**
  * A call or stream to one server. It first waits for the login and for the choice of the cluster, and nothing in it blocks. Its caller
@@ -18,6 +19,7 @@ public final class Attempt implements Waiting.Pending<Message>, Source {
   private final Runnable onNews;
   private CompletableFuture<String> login;
   private CompletableFuture<String> survey;
+  private CompletableFuture<String> wholeName;
   private CompletableFuture<String> awaited;
   private String token = "";
   private String clusterName = "";
@@ -56,11 +58,15 @@ public final class Attempt implements Waiting.Pending<Message>, Source {
       boolean isStream = post.kind().isStream();
       if (isStream ? message.has("result") : reply.status() == 200) {
         cluster.members.onAnswer(endpoint);
+        if (post.history() != null) {
+          post.history().onAnswer(clusterName);
+        }
         return isStream ? message.message("result") : message;
       }
       RejectedException refusal = Refusals.read(post.path(), reply.status(), message);
       if (refusal.reason().equals("WRONG_CLUSTER")) {
         cluster.choice.onWrongCluster(endpoint);
+        cluster.wholeName.onWrongCluster();
         throw NoAnswer.notSent(refusal.detail());
       }
       if (isLogin() || isRepeated || !cluster.login().onRefusal(token, refusal)) {
@@ -136,6 +142,17 @@ public final class Attempt implements Waiting.Pending<Message>, Source {
       return false;
     }
     clusterName = cluster.choice.headerFor(endpoint, survey);
+    if (post.history() != null) {
+      wholeName = wholeName == null ? cluster.wholeName.complete(endpoint, clusterName) : wholeName;
+      if (!isDone(wholeName)) {
+        return false;
+      }
+      try {
+        clusterName = post.history().headerFor(wholeName.join());
+      } catch (CompletionException failed) {
+        throw failed.getCause() instanceof NoAnswer silence ? silence : NoAnswer.notSent(failed.getMessage());
+      }
+    }
     exchange = cluster.http.send(endpoint, post, token, clusterName, onNews);
     cluster.silenceWatch.add(exchange);
     return true;

@@ -8,6 +8,7 @@ import conclave.client.UnknownOutcomeException;
 import conclave.client.runtime.Steps;
 import conclave.client.runtime.Threads;
 import conclave.client.runtime.Waker;
+import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import java.util.List;
 import java.util.Map;
@@ -18,17 +19,18 @@ public final class Cluster {
   public static final String TXN_PATH = "/v3/kv/txn";
   public static final String RANGE_PATH = "/v3/kv/range";
 
-  /** A server is probed before a write unless it has answered within this many seconds. */
-  private static final double PROBE_AFTER = 1;
+  /** A stream names one cluster, so watches of different histories cannot share it. */
+  private record HubKey(Endpoint endpoint, ClusterName cluster) {}
 
   final Settings settings;
   final Http http;
   final ClusterChoice choice;
+  final WholeName wholeName;
   final SilenceWatch silenceWatch;
   final Members members;
   final Opening.Fallback fallback = new Opening.Fallback();
 
-  private final Map<Endpoint, WatchHub> watchHubs = new ConcurrentHashMap<>();
+  private final Map<HubKey, WatchHub> watchHubs = new ConcurrentHashMap<>();
   private final Failover.Outage outage = new Failover.Outage();
   private final Login login;
   private final Failover failover;
@@ -38,6 +40,7 @@ public final class Cluster {
     this.settings = settings;
     http = new Http(settings, threads);
     choice = new ClusterChoice(settings, http, threads);
+    wholeName = new WholeName(http);
     silenceWatch = new SilenceWatch(settings, choice, threads);
     login = new Login(settings, threads,
         (endpoint, user) -> ask(endpoint, new Post(Post.Kind.ALONE, Login.PATH, user, settings.timeout() / 2)));
@@ -63,15 +66,16 @@ public final class Cluster {
   }
 
   /** Like {@link #post}, for a watch of keys, which shares a stream with the others where it can. */
-  public Source watch(Endpoint endpoint, Message create, Runnable onNews) {
+  public Source watch(Endpoint endpoint, History history, Message create, Runnable onNews) {
+    HubKey key = new HubKey(endpoint, history.cluster());
     watchHubs.values().removeIf(WatchHub::hasEnded);
     while (true) {
-      WatchHub hub = watchHubs.computeIfAbsent(endpoint, absent -> new WatchHub(this, endpoint));
+      WatchHub hub = watchHubs.computeIfAbsent(key, absent -> new WatchHub(this, endpoint, history));
       Source source = hub.subscribe(create, onNews);
       if (source != null) {
         return source;
       }
-      watchHubs.remove(endpoint, hub);
+      watchHubs.remove(key, hub);
     }
   }
 
@@ -86,13 +90,19 @@ public final class Cluster {
 
   /** Makes a call on any server. A write is sent again only if it is idempotent or certainly had no effect. */
   public Steps<Message> call(String path, Message request, Effect effect) {
-    return new Call(path, request, effect);
+    return new Call(path, request, effect, null);
+  }
+
+  /** Like {@link #call}, for one page of a listing. */
+  public Steps<Message> read(String path, Message request, History history) {
+    return new Call(path, request, Effect.READ, history);
   }
 
   private final class Call implements Steps<Message> {
     private final String path;
     private final Message request;
     private final Effect effect;
+    private final History history;
     private final double deadline = now() + settings.timeout();
     private double retryAt = Double.NEGATIVE_INFINITY;
     private Failover.Target target;
@@ -101,10 +111,11 @@ public final class Cluster {
     private boolean isProbed;
     private UnknownOutcomeException doubt;
 
-    Call(String path, Message request, Effect effect) {
+    Call(String path, Message request, Effect effect, History history) {
       this.path = path;
       this.request = request;
       this.effect = effect;
+      this.history = history;
     }
 
     @Override
@@ -118,7 +129,7 @@ public final class Cluster {
           if (response == null) {
             return null;
           }
-          trustedUntil = now() + PROBE_AFTER;
+          trustedUntil = now() + Limits.PROBE_AFTER;
           if (!isProbe) {
             failover.onSuccess();
             return response;
@@ -146,7 +157,7 @@ public final class Cluster {
       Post.Kind kind = effect == Effect.COMPLETION ? Post.Kind.COMPLETION : Post.Kind.CALL;
       // The last attempt gets a fair time too. Otherwise it would hide the real cause, or leave a write in doubt.
       attempt = post(target.endpoint(), new Post(kind, isProbe ? TXN_PATH : path, List.of(isProbe ? new Message() : request),
-          settings.timeout() / 3, deadline, isRepeatable() || isProbe ? moment : deadline), waker);
+          settings.timeout() / 3, deadline, isRepeatable() || isProbe ? moment : deadline, history), waker);
     }
 
     private boolean isRepeatable() {
@@ -160,6 +171,9 @@ public final class Cluster {
       isProbed = false;
       trustedUntil = Double.NEGATIVE_INFINITY;
       retryAt = now() + failover.onFailure(target, error);
+      if (effect == Effect.READ && error instanceof NoAnswer late && late.isTooSlow()) {
+        throw new NotAppliedException("TIMED_OUT", target.endpoint() + ": " + error.getMessage());
+      }
       if (effect != Effect.READ && !isProbe && error instanceof NoAnswer silence && silence.mayHaveArrived()) {
         doubt = new UnknownOutcomeException(
             "UNKNOWN_OUTCOME", "the write may have been applied: " + target.endpoint() + ": " + error.getMessage());

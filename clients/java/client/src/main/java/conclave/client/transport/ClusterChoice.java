@@ -6,6 +6,7 @@ import static java.util.concurrent.TimeUnit.NANOSECONDS;
 import conclave.client.RejectedException;
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Threads;
+import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -25,15 +26,6 @@ import java.util.concurrent.LinkedBlockingQueue;
  * the client moves on only if its cluster is no longer live, as after a restore.
  */
 final class ClusterChoice {
-  /** Once a server has answered, silent ones get only this many seconds, so that a dead machine delays a client little. */
-  private static final double SILENCE_MAX = 0.5;
-  /** If most endpoints name one live cluster, all clients with this list choose alike. */
-  private static final double SILENCE_MAX_BESIDE_MAJORITY = 0.2;
-
-  private static final double SURVEY_INTERVAL_MIN = 0.2;
-  /** An endpoint that was silent, or had no quorum while others had one, is skipped for this many seconds. */
-  private static final double SKIP_FOR = 1;
-
   /** The status is zero if the endpoint could not be reached, and 404 if it is too old to know the question. */
   private record Answer(Endpoint endpoint, int status, ClusterName name, boolean hasLeader, String voter, long voters,
       String replacedLeader) {
@@ -102,7 +94,7 @@ final class ClusterChoice {
       }
       return endpoint.learnedFrom().toString();
     }
-    if (!skipped.isEmpty() && skipped.containsKey(endpoint) && now() < surveyedAt + SKIP_FOR) {
+    if (!skipped.isEmpty() && skipped.containsKey(endpoint) && now() < surveyedAt + Limits.SKIP_FOR) {
       throw NoAnswer.notSent(skipped.get(endpoint));
     }
     return chosen == null ? "" : chosen.toString();
@@ -113,7 +105,7 @@ final class ClusterChoice {
   }
 
   synchronized void onWrongCluster(Endpoint endpoint) {
-    if (!endpoint.isLearned() && settings.endpoints().size() > 1 && now() >= surveyedAt + SURVEY_INTERVAL_MIN) {
+    if (!endpoint.isLearned() && settings.endpoints().size() > 1 && now() >= surveyedAt + Limits.SURVEY_INTERVAL_MIN) {
       startSurvey();
     }
   }
@@ -191,7 +183,7 @@ final class ClusterChoice {
       answers.put(answer.endpoint(), answer);
       if (answer.status() != 0) {
         boolean hasMajority = liveClusters(answers).stream().anyMatch(cluster -> cluster.answers().size() > endpoints.size() / 2);
-        deadline = Math.min(deadline, now() + (hasMajority ? SILENCE_MAX_BESIDE_MAJORITY : SILENCE_MAX));
+        deadline = Math.min(deadline, now() + (hasMajority ? Limits.SURVEY_SILENCE_BESIDE_MAJORITY : Limits.SURVEY_SILENCE_MAX));
       }
     }
     questions.forEach(question -> question.cancel(true));

@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import conclave.client.runtime.Clock;
 import conclave.client.transport.Exchange.Reply;
+import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import java.io.IOException;
 import java.net.ProtocolException;
@@ -17,8 +18,6 @@ import javax.net.ssl.SSLHandshakeException;
 /** One connection, which carries one request at a time: an exchange, or a batch of them. Only the thread of the connections uses it. */
 final class Connection implements Link.Owner {
   private static final String BATCH_PATH = "/v1/batch";
-  /** Servers close a connection that is idle for a minute, and a request that crossed that would have an unknown outcome. */
-  private static final double IDLE_MAX = 30;
 
   private enum State {
     OPENING,
@@ -43,6 +42,10 @@ final class Connection implements Link.Owner {
   private List<Exchange> exchanges = List.of();
   private int unanswered;
   private boolean isSpent;
+  /** The last sign of life in this exchange. */
+  private double heardAt;
+  /** This is null except while a large request has no response yet. */
+  private Escort escort;
 
   Connection(Http http, Pool pool, Pool.Lane lane, Link link) {
     this.http = http;
@@ -77,6 +80,8 @@ final class Connection implements Link.Owner {
       output.flip();
     }
     response = new Response(taken.size() > 1 || first.post.kind().isStream());
+    heardAt = Double.NEGATIVE_INFINITY;
+    escort = output.remaining() > Limits.SMALL_BYTES_MAX ? new Escort(http, first, output.remaining()) : null;
     advance();
   }
 
@@ -118,6 +123,15 @@ final class Connection implements Link.Owner {
     }
   }
 
+  double heardAt() {
+    return heardAt;
+  }
+
+  private void onHeard() {
+    heardAt = now();
+    lane.heardAt = heardAt;
+  }
+
   boolean hasResponse() {
     return response != null && response.status() == 200;
   }
@@ -138,6 +152,9 @@ final class Connection implements Link.Owner {
   void checkDeadline(double moment) {
     if (state == State.OPENING) {
       advance();
+    }
+    if (escort != null && escort.hasNewAnswer(moment)) {
+      onHeard();
     }
     if (deadline > moment) {
       http.checkBy(deadline);
@@ -184,15 +201,16 @@ final class Connection implements Link.Owner {
     response = null;
     exchanges = List.of();
     output = ByteBuffer.allocate(0);
-    endBy(now() + IDLE_MAX);
+    endBy(now() + Limits.IDLE_MAX);
   }
 
   private void onInput(ByteBuffer input) throws IOException, NoAnswer {
     if (response == null) {
       throw new ProtocolException("it has spoken without being asked");
     }
-    if (exchanges.size() == 1 && exchanges.get(0).post.kind().isStream()) {
-      exchanges.get(0).heardAt = now();
+    if (state == State.BUSY) {
+      escort = null;
+      onHeard();
     }
     for (String line; (line = response.nextLine(input)) != null; ) {
       onLine(line);
@@ -263,6 +281,12 @@ final class Connection implements Link.Owner {
     } else if (exchanges.size() > 1 && refusesBatches(whole)) {
       lane.heardAt = now();
       pool.onNoBatches(lane, exchanges);
+    } else if (exchanges.size() > 1 && !errorIn(whole).has("code")) {
+      // A proxy may have closed the route, but it may as well have passed the batch on.
+      http.pauseBatches();
+      isSpent = true;
+      failUnanswered(
+          new NoAnswer(BATCH_PATH + " was answered with HTTP " + whole.status() + "; a proxy that closes this route must answer 403"));
     } else {
       for (Exchange exchange : exchanges) {
         answer(exchange, whole);

@@ -4,6 +4,7 @@ import static conclave.client.runtime.Clock.now;
 
 import conclave.client.RejectedException;
 import conclave.client.runtime.Clock;
+import conclave.client.wire.Limits;
 import java.io.IOException;
 import java.net.ProtocolException;
 import java.nio.ByteBuffer;
@@ -17,9 +18,6 @@ import java.util.concurrent.ConcurrentLinkedQueue;
  * byte for too long. The owner takes all messages whenever it is told of news, so no more wait here than one read brings.
  */
 public final class Duplex implements Link.Owner {
-  /** A larger request had better go on a connection of its own. */
-  public static final int REQUEST_BYTES_MAX = 16 << 10;
-
   /** Proxies and firewalls drop connections that are idle for long. */
   private static final double PING_INTERVAL_MAX = 10;
 
@@ -185,7 +183,7 @@ public final class Duplex implements Link.Owner {
       onNews.run();
     }
     double since = silentSince;
-    cluster.http.checkBy(Math.min(pingAt, since + (since == suspectedSince ? patience : Math.min(patience, SilenceWatch.SUSPECT_AFTER))));
+    cluster.http.checkBy(Math.min(pingAt, since + (since == suspectedSince ? patience : Math.min(patience, Limits.SUSPECT_AFTER))));
   }
 
   void checkDeadline(double moment) {
@@ -195,7 +193,7 @@ public final class Duplex implements Link.Owner {
         link.distrustAddress();
       }
       fail(NoAnswer.late(true));
-    } else if (moment >= since + SilenceWatch.SUSPECT_AFTER && since != suspectedSince) {
+    } else if (moment >= since + Limits.SUSPECT_AFTER && since != suspectedSince) {
       suspectedSince = since;
       cluster.silenceWatch.add(new SilenceWatch.Wait(probe.endpoint(), since, () -> failure != null || silentSince != since,
           why -> fail(new NoAnswer(why))));

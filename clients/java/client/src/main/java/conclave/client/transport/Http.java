@@ -6,6 +6,7 @@ import static conclave.client.runtime.Threads.LOG;
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Threads;
 import conclave.client.runtime.WakingThread;
+import conclave.client.wire.Limits;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
 import java.nio.ByteBuffer;
@@ -65,6 +66,8 @@ final class Http {
   /** This one has left the list of changed exchanges, and may not be in the set yet. */
   private Exchange inHand;
   private double checkAt = Clock.NEVER;
+  /** This is NEVER until a batch is turned down. A pool would forget it with its last connection. */
+  private double singlyUntil = Clock.NEVER;
 
   Http(Settings settings, Threads threads) {
     this.settings = settings;
@@ -183,6 +186,14 @@ final class Http {
 
   Link newLink(Endpoint endpoint) {
     return new Link(this, endpoint, hostOf(endpoint));
+  }
+
+  void pauseBatches() {
+    singlyUntil = now() + Limits.SINGLY_FOR;
+  }
+
+  boolean takesBatches() {
+    return singlyUntil == Clock.NEVER || now() >= singlyUntil;
   }
 
   void closeIdle(Endpoint endpoint) {
@@ -374,7 +385,14 @@ final class Http {
     if (exchange.connection == null) {
       return exchange.lane.deadlineOf(exchange);
     }
-    return exchange.isFull() ? Clock.NEVER : Math.max(exchange.heardAt + exchange.patience, exchange.post.answerBy());
+    double usual = Math.max(exchange.heardAt + exchange.patience, exchange.post.answerBy());
+    return exchange.isFull() ? Clock.NEVER : Math.max(usual, Math.min(advancesUntil(exchange), exchange.post.endBy()));
+  }
+
+  /** A renewal that trickles in is worth nothing, and another server may be quicker. */
+  private static double advancesUntil(Exchange exchange) {
+    boolean mayAdvance = exchange.connection != null && exchange.post.kind() != Post.Kind.ALONE;
+    return mayAdvance ? exchange.connection.heardAt() + exchange.patience : Double.NEGATIVE_INFINITY;
   }
 
   private void checkDeadlines() {
@@ -389,6 +407,8 @@ final class Http {
         checkBy(deadline);
       } else if (exchange.post.kind() == Post.Kind.WATCH && exchange.connection != null && exchange.connection.hasResponse()) {
         giveUp(exchange, NoAnswer.quiet());
+      } else if (advancesUntil(exchange) > moment) {
+        giveUp(exchange, NoAnswer.tooSlow());
       } else {
         distrust(exchange);
         giveUp(exchange, NoAnswer.late(exchange.connection != null));

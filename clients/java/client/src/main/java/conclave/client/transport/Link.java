@@ -2,6 +2,7 @@ package conclave.client.transport;
 
 import static conclave.client.runtime.Clock.now;
 
+import conclave.client.wire.Limits;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
@@ -33,6 +34,7 @@ final class Link {
   private List<InetAddress> addresses;
   private int first;
   private int failed;
+  private double nextAddressAt;
 
   private SocketChannel channel;
   private SelectionKey key;
@@ -164,6 +166,16 @@ final class Link {
     return true;
   }
 
+  /** An address may drop all packets. */
+  private void leaveTimeForOtherAddresses() throws IOException {
+    if (failed + 1 < addresses.size()) {
+      if (now() >= nextAddressAt) {
+        throw new IOException("no answer in time");
+      }
+      http.checkBy(nextAddressAt);
+    }
+  }
+
   private boolean connect() throws IOException, NoAnswer {
     while (!isConnected) {
       InetAddress address = addresses.get((first + failed) % addresses.size());
@@ -174,8 +186,10 @@ final class Link {
           channel.setOption(StandardSocketOptions.TCP_NODELAY, true);
           key = channel.register(http.selector(), SelectionKey.OP_CONNECT, owner);
           channel.connect(new InetSocketAddress(address, endpoint.port()));
+          nextAddressAt = now() + Math.min(Limits.ADDRESS_PATIENCE, http.settings.attemptTimeout() / 2);
         }
         if (!channel.finishConnect()) {
+          leaveTimeForOtherAddresses();
           return false;
         }
         isConnected = true;

@@ -9,6 +9,7 @@ public final class NoAnswer extends Exception {
   private final boolean isLate;
   private final boolean wasQuiet;
   private boolean isBehind;
+  private boolean isTooSlow;
 
   public NoAnswer(String why) {
     this(why, true, false, false);
@@ -38,6 +39,16 @@ public final class NoAnswer extends Exception {
     NoAnswer end = new NoAnswer("the reader has fallen behind");
     end.isBehind = true;
     return end;
+  }
+
+  static NoAnswer tooSlow() {
+    NoAnswer end = new NoAnswer("the call was still under way when its time was up");
+    end.isTooSlow = true;
+    return end;
+  }
+
+  boolean isTooSlow() {
+    return isTooSlow;
   }
 
   /** A watch was cancelled because its reader was too slow. The server is not to blame. */

@@ -5,6 +5,7 @@ import static conclave.client.runtime.Threads.LOG;
 import static java.lang.System.Logger.Level.WARNING;
 
 import conclave.client.RejectedException;
+import conclave.client.wire.Limits;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
@@ -12,8 +13,6 @@ import java.util.concurrent.atomic.AtomicBoolean;
  * server that is down or frozen is never taken for a proxy. The probe also logs in and checks the cluster. Its caller serialises all uses.
  */
 public final class Opening {
-  /** One failure may be an accident, such as a connection that was cut. */
-  private static final int TRIES = 2;
   /** A proxy that waits for the end of a request never answers a stream. */
   private static final double GREETING_PATIENCE_MAX = 1;
   /** A client that is known to be behind such a proxy must not spend its TTL on finding that out again. */
@@ -46,7 +45,8 @@ public final class Opening {
   private Attempt probe;
   private double probedAt;
   private Duplex stream;
-  private int tries;
+  /** How much speaks against the stream, counted in cuts. */
+  private int evidence;
   private NoAnswer lastFailure;
 
   /** The question is harmless, and has a route that the fall-back needs too. The action is run as for {@link Cluster#post}. */
@@ -67,7 +67,7 @@ public final class Opening {
   public boolean poll() throws NoAnswer {
     while (stream != null || hasProbeEnded()) {
       if (stream == null) {
-        if (tries++ == TRIES) {
+        if (evidence >= Limits.STREAM_CUTS) {
           fallBack();
           return true;
         }
@@ -76,6 +76,8 @@ public final class Opening {
       try {
         return stream.poll() != null;
       } catch (NoAnswer error) {
+        // A cut may be an accident, and costs little time. So it counts for less, unless a proxy is known to be there.
+        evidence += error.isLate() || cluster.fallback.isInUse ? Limits.STREAM_CUTS / Limits.STREAM_TRIES : 1;
         lastFailure = error;
         stream = null;
         ask();
@@ -111,7 +113,7 @@ public final class Opening {
     try {
       return probe.poll() != null;
     } catch (RejectedException refusal) {
-      if (!probe.wasSent() || (tries > 0 && Refusals.isServerTrouble(refusal))) {
+      if (!probe.wasSent() || (evidence > 0 && Refusals.isServerTrouble(refusal))) {
         throw refusal;
       }
       return true;
@@ -121,7 +123,7 @@ public final class Opening {
   private void greet() throws NoAnswer {
     double patience = (cluster.fallback.isInUse ? GREETING_PATIENCE_AFTER_FALLBACK : GREETING_PATIENCE_MAX)
         + GREETING_ROUND_TRIPS * (now() - probedAt);
-    stream = new Duplex(cluster, probe, method.path, Math.min(patience, question.patience() / TRIES), onNews);
+    stream = new Duplex(cluster, probe, method.path, Math.min(patience, question.patience() / Limits.STREAM_TRIES), onNews);
     stream.send(0, method.greeting, true);
     cluster.http.open(stream);
   }

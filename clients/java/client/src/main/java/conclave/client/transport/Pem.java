@@ -18,6 +18,7 @@ import java.security.Signature;
 import java.security.SignatureException;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateFactory;
+import java.security.cert.X509Certificate;
 import java.security.interfaces.RSAKey;
 import java.security.spec.InvalidKeySpecException;
 import java.security.spec.PKCS8EncodedKeySpec;
@@ -112,7 +113,7 @@ public final class Pem {
       PrivateKey key = privateKey(texts.key(), chain.get(0).getPublicKey());
       char[] password = "in memory only".toCharArray();
       KeyStore store = emptyStore();
-      store.setKeyEntry("client", key, password, chain.toArray(Certificate[]::new));
+      store.setKeyEntry("client", key, password, inOrder(chain).toArray(Certificate[]::new));
       KeyManagerFactory factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
       factory.init(store, password);
       return factory.getKeyManagers();
@@ -120,6 +121,18 @@ public final class Pem {
       throw new IllegalArgumentException("cannot load the certificate " + certificate + " with the key in " + keyFile + ": " + error,
           error);
     }
+  }
+
+  /** The JDK wants each certificate to be followed by its issuer. Other clients only need their own to come first. */
+  private static List<Certificate> inOrder(List<Certificate> saved) {
+    List<Certificate> chain = new ArrayList<>(saved.subList(0, 1));
+    for (int i = 0; i < chain.size(); i++) {
+      X509Certificate last = (X509Certificate) chain.get(i);
+      saved.stream()
+          .filter(each -> !chain.contains(each) && ((X509Certificate) each).getSubjectX500Principal().equals(last.getIssuerX500Principal()))
+          .findFirst().ifPresent(chain::add);
+    }
+    return chain;
   }
 
   private static PrivateKey privateKey(String text, PublicKey ofCertificate) throws IOException, GeneralSecurityException {

@@ -2,6 +2,7 @@ package conclave.client.transport;
 
 import static conclave.client.runtime.Clock.now;
 
+import conclave.client.wire.Limits;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Deque;
@@ -14,21 +15,12 @@ import java.util.Set;
  * Otherwise it waits for one, and goes in a batch with those that have come meanwhile. Only the thread of the connections uses this.
  */
 final class Pool {
-  static final int CONNECTIONS_PER_LANE = 2;
-
-  private static final int BATCH_CALLS_MAX = 256;
-  private static final int BATCH_BYTES_MAX = 256 << 10;
-  /** A larger body goes in the lane for values, so that releases and completions do not wait behind it. */
-  private static final int SMALL_BYTES_MAX = 16 << 10;
-  /** A lane has this many connections to a server that takes no batches. */
-  private static final int CONNECTIONS_WITHOUT_BATCHES = 32;
-
   /** Exchanges of one sort, which share a number of connections. */
   final class Lane {
     private final Deque<Exchange> waiting = new ArrayDeque<>();
     private int busy;
     private int opening;
-    /** When one of its exchanges was last answered. */
+    /** When one of its exchanges last advanced. */
     double heardAt = Double.NEGATIVE_INFINITY;
 
     /** A server is not silent while it answers the exchanges ahead of this one. */
@@ -37,7 +29,7 @@ final class Pool {
         // The connection is still opened after that, and serves the next attempt.
         return exchange.begunAt + Math.min(exchange.patience, http.settings.detourTimeout());
       }
-      return Math.min(silentSince(exchange) + exchange.patience, Math.max(exchange.post.sendBy(), exchange.begunAt + exchange.patience));
+      return Math.min(silentSince(exchange) + exchange.patience, Math.max(exchange.post.endBy(), exchange.begunAt + exchange.patience));
     }
 
     private double silentSince(Exchange exchange) {
@@ -45,11 +37,12 @@ final class Pool {
     }
 
     private boolean takesBatches() {
-      return this != alone && !lacksBatches;
+      return this != alone && http.takesBatches();
     }
 
     private void dispatch() {
-      int limit = this == alone ? Integer.MAX_VALUE : lacksBatches ? CONNECTIONS_WITHOUT_BATCHES : CONNECTIONS_PER_LANE;
+      int shared = takesBatches() ? Limits.LANE_CONNECTIONS : Limits.LANE_CONNECTIONS_WITHOUT_BATCHES;
+      int limit = this == alone ? Integer.MAX_VALUE : shared;
       while (next() != null && busy < limit) {
         if (!idle.isEmpty()) {
           List<Exchange> taken = take();
@@ -81,7 +74,7 @@ final class Pool {
       long bytes = 0;
       for (Exchange next; (next = next()) != null; taken.add(waiting.remove())) {
         bytes += next.post.path().length() + next.body.length + 2;
-        boolean isFull = !takesBatches() || taken.size() == BATCH_CALLS_MAX || bytes > BATCH_BYTES_MAX;
+        boolean isFull = !takesBatches() || taken.size() == Limits.BATCH_CALLS_MAX || bytes > Limits.BATCH_BYTES_MAX;
         if (!taken.isEmpty() && (isFull || !next.headers.equals(taken.get(0).headers))) {
           break;
         }
@@ -116,7 +109,6 @@ final class Pool {
   private final Deque<Connection> idle = new ArrayDeque<>();
 
   private boolean wasReached;
-  private boolean lacksBatches;
 
   Pool(Http http, Endpoint endpoint, Host host) {
     this.http = http;
@@ -125,7 +117,7 @@ final class Pool {
   }
 
   void add(Exchange exchange) {
-    boolean isLarge = exchange.body.length > SMALL_BYTES_MAX || exchange.post.path().equals(Cluster.RANGE_PATH);
+    boolean isLarge = exchange.body.length > Limits.SMALL_BYTES_MAX || exchange.post.path().equals(Cluster.RANGE_PATH);
     exchange.lane = switch (exchange.post.kind()) {
       case RELEASE -> isLarge ? values : releases;
       case COMPLETION -> isLarge ? values : completions;
@@ -195,9 +187,9 @@ final class Pool {
     }
   }
 
-  /** An older server, or a proxy, has refused a batch as such. Its calls and all later ones go to their own routes. */
+  /** An older server, or a proxy, has refused a batch as such. Its calls and later ones go to their own routes. */
   void onNoBatches(Lane lane, List<Exchange> refused) {
-    lacksBatches = true;
+    http.pauseBatches();
     for (int i = refused.size() - 1; i >= 0; i--) {
       refused.get(i).connection = null;
       lane.waiting.push(refused.get(i));

@@ -9,9 +9,10 @@ import java.util.List;
 
 /**
  * The request of one attempt, and its time limits. It fails when the server has been silent for `patience` seconds. It waits for a busy
- * connection until `sendBy`, and once it is sent, it waits for its answer at least until `answerBy`.
+ * connection, and goes on while it advances, until `endBy`. Once it is sent, it waits for its answer at least until `answerBy`. The
+ * history is null if any cluster may answer.
  */
-public record Post(Kind kind, String path, List<Message> messages, double patience, double sendBy, double answerBy) {
+public record Post(Kind kind, String path, List<Message> messages, double patience, double endBy, double answerBy, History history) {
   /** How a request travels. */
   public enum Kind {
     /** It never waits for another request: a renewal, the opening or end of a session, a login, or a wait for other clients. */
@@ -39,11 +40,15 @@ public record Post(Kind kind, String path, List<Message> messages, double patien
   }
 
   public Post(Kind kind, String path, Message body, double patience) {
-    this(kind, path, List.of(body), patience, Clock.NEVER, Double.NEGATIVE_INFINITY);
+    this(kind, path, List.of(body), patience, Clock.NEVER, Double.NEGATIVE_INFINITY, null);
   }
 
   public static Post watch(String path, List<Message> messages, double patience) {
-    return new Post(Kind.WATCH, path, messages, patience, Clock.NEVER, Double.NEGATIVE_INFINITY);
+    return new Post(Kind.WATCH, path, messages, patience, Clock.NEVER, Double.NEGATIVE_INFINITY, null);
+  }
+
+  public Post within(History kept) {
+    return new Post(kind, path, messages, patience, endBy, answerBy, kept);
   }
 
   byte[] body() {

@@ -1,5 +1,6 @@
 package conclave.client.transport;
 
+import conclave.client.wire.Limits;
 import java.util.List;
 import javax.net.ssl.SSLContext;
 
@@ -11,7 +12,7 @@ public record Settings(List<Endpoint> endpoints, LastGood<SSLContext> tls, Strin
     ClusterName cluster, boolean learnsAddresses) {
   /** A server that is silent for this long is given up for the next one. */
   public double attemptTimeout() {
-    return Math.min(Math.max(ttl / 3, 0.2), 5);
+    return Math.min(Math.max(ttl / 3, 0.2), Limits.ATTEMPT_TIMEOUT_MAX);
   }
 
   /** How long a call waits for a step that it can do without: a fresh lookup, or a learned address that may be out of reach. */

@@ -4,6 +4,7 @@ import static conclave.client.runtime.Clock.now;
 
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Threads;
+import conclave.client.wire.Limits;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Future;
@@ -12,11 +13,6 @@ import java.util.function.Consumer;
 
 /** Ends the calls to a leader that has fallen silent as soon as the cluster has replaced it, which is long before they would time out. */
 final class SilenceWatch {
-  /** Another server is asked once a call has had no answer for this many seconds. */
-  static final double SUSPECT_AFTER = 0.2;
-
-  private static final double ASK_INTERVAL_MIN = 0.1;
-
   /** A call, or a stream's wait for the next byte. */
   record Wait(Endpoint endpoint, double begunAt, BooleanSupplier hasEnded, Consumer<String> giveUp) {}
 
@@ -54,7 +50,7 @@ final class SilenceWatch {
     }
     waiting.add(wait);
     if (!isCheckDue) {
-      threads.at(wait.begunAt + SUSPECT_AFTER, this::check);
+      threads.at(wait.begunAt + Limits.SUSPECT_AFTER, this::check);
       isCheckDue = true;
     }
   }
@@ -73,17 +69,18 @@ final class SilenceWatch {
     Wait oldest = waiting.get(0);
     double waited = now() - oldest.begunAt;
     List<Endpoint> others = settings.endpoints().stream().filter(each -> !each.equals(oldest.endpoint)).toList();
-    if (waited >= SUSPECT_AFTER && !others.isEmpty()) {
+    if (waited >= Limits.SUSPECT_AFTER && !others.isEmpty()) {
       Endpoint witness = others.get(Math.floorMod(asked++, others.size()));
       Future<?> question = threads.start(() -> giveUpOn(choice.replacedLeader(witness)));
       threads.at(now() + settings.attemptTimeout(), () -> question.cancel(true));
     }
-    threads.at(waited < SUSPECT_AFTER ? oldest.begunAt + SUSPECT_AFTER : now() + Math.max(ASK_INTERVAL_MIN, waited / 4), this::check);
+    double askAgainAt = now() + Math.max(Limits.INQUIRY_INTERVAL_MIN, waited / 4);
+    threads.at(waited < Limits.SUSPECT_AFTER ? oldest.begunAt + Limits.SUSPECT_AFTER : askAgainAt, this::check);
   }
 
   private synchronized void giveUpOn(List<Endpoint> replaced) {
     for (Wait wait : waiting) {
-      if (!wait.hasEnded.getAsBoolean() && replaced.contains(wait.endpoint) && now() >= wait.begunAt + SUSPECT_AFTER) {
+      if (!wait.hasEnded.getAsBoolean() && replaced.contains(wait.endpoint) && now() >= wait.begunAt + Limits.SUSPECT_AFTER) {
         wait.giveUp.accept("it is silent, and another server has replaced it as the leader");
       }
     }

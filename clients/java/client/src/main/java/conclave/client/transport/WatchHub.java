@@ -5,6 +5,7 @@ import static conclave.client.runtime.Clock.now;
 import conclave.client.RejectedException;
 import conclave.client.runtime.Clock;
 import conclave.client.wire.Codecs;
+import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import java.util.ArrayDeque;
 import java.util.HashMap;
@@ -33,6 +34,7 @@ final class WatchHub {
 
   private final Cluster cluster;
   private final Endpoint endpoint;
+  private final History history;
   private final Message progress = Message.of("progress_request", new Message());
   private final Map<Long, Subscription> users = new HashMap<>();
   /** A refusal names no watch, but creations are answered in order. */
@@ -50,9 +52,10 @@ final class WatchHub {
   private volatile Exception failure;
   private long lastId;
 
-  WatchHub(Cluster cluster, Endpoint endpoint) {
+  WatchHub(Cluster cluster, Endpoint endpoint, History history) {
     this.cluster = cluster;
     this.endpoint = endpoint;
+    this.history = history;
     tell = (id, user) -> user.onNews.run();
   }
 
@@ -70,7 +73,7 @@ final class WatchHub {
       users.put(subscription.id, subscription);
       if (opening == null) {
         opening = new Opening(cluster, endpoint, new Opening.Method("/etcdserverpb.Watch/Watch", Codecs.WATCH_REQUEST.encode(progress)),
-            new Post(Post.Kind.CALL, Cluster.TXN_PATH, new Message(), cluster.settings.timeout() / 3), this::onNews);
+            new Post(Post.Kind.CALL, Cluster.TXN_PATH, new Message(), cluster.settings.timeout() / 3).within(history), this::onNews);
       } else if (stream != null) {
         subscription.create();
       }
@@ -192,7 +195,7 @@ final class WatchHub {
     Subscription(Message request, Runnable onNews) {
       this.request = request;
       this.onNews = onNews;
-      isLarge = request.bytes("key").length + request.bytes("range_end").length > Duplex.REQUEST_BYTES_MAX;
+      isLarge = request.bytes("key").length + request.bytes("range_end").length > Limits.SMALL_BYTES_MAX;
     }
 
     void create() {
@@ -229,7 +232,7 @@ final class WatchHub {
       }
       if (alone == null) {
         List<Message> requests = List.of(Message.of("create_request", request), progress);
-        alone = cluster.post(endpoint, Post.watch("/v3/watch", requests, cluster.settings.timeout()), onNews);
+        alone = cluster.post(endpoint, Post.watch("/v3/watch", requests, cluster.settings.timeout()).within(history), onNews);
       }
       return alone.poll();
     }

@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import conclave.client.runtime.Threads;
 import conclave.client.transport.Exchange.Reply;
 import conclave.client.transport.Post.Kind;
+import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import java.io.IOException;
 import java.net.InetAddress;
@@ -106,7 +107,7 @@ class HttpTest {
 
   /** Leaves a request unanswered on each connection for operations, and returns one of them. */
   private Peer occupyAll() throws IOException, NoAnswer {
-    for (int i = 0; i < Pool.CONNECTIONS_PER_LANE; i++) {
+    for (int i = 0; i < Limits.LANE_CONNECTIONS; i++) {
       send("/lone");
       assertEquals("/lone {}", accept().request());
     }
