@@ -15,6 +15,16 @@ from harness.proxy import Proxy, Recorder
 OWN_MOUNTS = ["unshare", "--mount", *([] if os.geteuid() == 0 else ["--map-root-user"])]
 
 
+def with_hosts(test, hosts):
+    """Returns a wrapper for a driver that then looks names up in that file alone."""
+    if subprocess.run([*OWN_MOUNTS, "true"], capture_output=True, timeout=LIMIT, check=False).returncode != 0:
+        test.skipTest("this machine allows no mount namespace")
+    sources = hosts.with_name("nsswitch.conf")
+    sources.write_text(re.sub(r"(?m)^hosts:.*", "hosts: files", pathlib.Path("/etc/nsswitch.conf").read_text()))
+    script = 'mount --bind "$1" /etc/hosts && mount --bind "$2" /etc/nsswitch.conf && shift 2 && exec "$@"'
+    return [*OWN_MOUNTS, "sh", "-c", script, "sh", hosts, sources, "env", "JAVA_TOOL_OPTIONS=-Dsun.net.inetaddr.ttl=0"]
+
+
 class Addresses(IsolatedScenario):
     def own_cluster_behind_two_proxies(self):
         """Returns a way to the server that a test can give to a client, and the one that the server advertises."""
@@ -124,17 +134,11 @@ class Addresses(IsolatedScenario):
         driver.insist_on_put()
 
     def test_a_holder_outlives_the_name_of_its_server(self):
-        if subprocess.run([*OWN_MOUNTS, "true"], capture_output=True, timeout=LIMIT, check=False).returncode != 0:
-            self.skipTest("this machine allows no mount namespace")
         self.own_cluster()
         proxy = self.enterContext(Proxy(self.cluster.servers))
-        hosts, sources = self.cluster.directory / "hosts", self.cluster.directory / "nsswitch.conf"
+        hosts = self.cluster.directory / "hosts"
         hosts.write_text(f"{HOST} localhost\n{HOST} shop_conclave\n")
-        sources.write_text(re.sub(r"(?m)^hosts:.*", "hosts: files", pathlib.Path("/etc/nsswitch.conf").read_text()))
-        script = 'mount --bind "$1" /etc/hosts && mount --bind "$2" /etc/nsswitch.conf && shift 2 && exec "$@"'
-        driver = self.driver(endpoints=f"shop_conclave:{proxy.port}",
-                             wrapper=[*OWN_MOUNTS, "sh", "-c", script, "sh", hosts, sources,
-                                      "env", "JAVA_TOOL_OPTIONS=-Dsun.net.inetaddr.ttl=0"])
+        driver = self.driver(endpoints=f"shop_conclave:{proxy.port}", wrapper=with_hosts(self, hosts))
         driver.lock()
         driver.expect("granted")
 

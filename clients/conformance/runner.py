@@ -1,13 +1,15 @@
 #!/usr/bin/python3
 """Tests a client library against real servers under faults. README.md describes the driver.
 
-runner.py --driver 'COMMAND' [--conclave BINARY] [--old-conclave BINARY] [--only-http1] [unittest's arguments]
+runner.py --driver 'COMMAND' [--conclave BINARY] [--old-conclave BINARY] [--only-http1] [--long-links] [unittest's arguments]
 """
 from addresses import Addresses
 from causes import Causes
 from faults import CutOffServer, Faults
+from histories import Choice, Histories
 from keys import Keys, Watches
 from limits import Limits
+from links import Links, LongLinks
 from operators import Operators, Upgrade
 from outages import Outages
 from prefetch import Prefetch
@@ -17,12 +19,14 @@ from scenario import Judge
 from schedules import Schedules
 from sickness import Sickness
 from streams import Path, Streams
+from surroundings import Names, Proxies
 from tls import Tls
 
 from harness import suite
 
-__all__ = ["Addresses", "Causes", "CutOffServer", "Faults", "Judge", "Keys", "Limits", "Operators", "Outages", "Path", "Prefetch",
-           "Primitives", "Schedules", "Settings", "Sickness", "Streams", "Tls", "Upgrade", "Watches"]
+__all__ = ["Addresses", "Causes", "Choice", "CutOffServer", "Faults", "Histories", "Judge", "Keys", "Limits", "Links", "LongLinks", "Names",
+           "Operators", "Outages", "Path", "Prefetch", "Primitives", "Proxies", "Schedules", "Settings", "Sickness", "Streams", "Tls",
+           "Upgrade", "Watches"]
 
 
 def main():
@@ -30,9 +34,10 @@ def main():
     parser.add_argument("--driver", required=True, help="the command that starts the library's driver")
     parser.add_argument("--old-conclave", help="the binary from which the rolling upgrade starts; by default the same as --conclave")
     parser.add_argument("--only-http1", action="store_true", help="puts a proxy that passes no HTTP/2 before each endpoint")
+    parser.add_argument("--long-links", action="store_true", help="adds LongLinks, and has Links break at 50 offsets")
     suite.parse(parser)
     Sickness.leave_out_what_the_language_cannot_have()
-    for scenario in Outages, Path, Prefetch, Streams:
+    for scenario in LongLinks, Outages, Path, Prefetch, Proxies, Streams:
         scenario.leave_out_unless_it_applies()
     suite.main(parser)
 

@@ -76,7 +76,7 @@ class Streams(ForSomeLanguages):
     def test_a_session_and_a_watch_change_paths_behind_a_proxy_that_never_answers_http2(self):
         self.check_changes_of_path(hangs=True)
 
-    def proxy_that_loses(self, is_lost, cuts=False):
+    def proxy_that_loses(self, is_lost):
         """is_lost gets each piece of a request, and whether its connection has HTTP/2. Nothing passes there after a lost piece."""
         has_lost = threading.Event()
 
@@ -89,15 +89,21 @@ class Streams(ForSomeLanguages):
                     is_dead = True
                 if not is_dead:
                     yield data
-                elif cuts:
-                    return
 
         return self.enterContext(Proxy(self.cluster.servers, pieces=pieces)), has_lost
 
-    def test_one_failure_of_the_stream_is_no_reason_to_fall_back(self):
-        proxy, has_lost = self.proxy_that_loses(lambda _, is_http2: is_http2, cuts=True)
-        self.driver(endpoints=proxy.endpoint).answer_to("lock", times=1)
-        self.assertEqual((has_lost.is_set(), self.started("Locks", "Acquire")), (True, 0))
+    def test_a_few_cuts_of_the_stream_are_no_reason_to_fall_back(self):
+        cuts = []
+
+        def pieces(source, is_request):
+            for data in as_it_comes(source, is_request):
+                if asks_for_http2(data) and len(cuts) < 2:
+                    cuts.append(data)
+                    return
+                yield data
+
+        self.driver(endpoints=self.enterContext(Proxy(self.cluster.servers, pieces=pieces)).endpoint).answer_to("lock", times=1)
+        self.assertEqual((len(cuts), self.started("Locks", "Acquire")), (2, 0))
 
     def test_a_server_that_takes_no_new_connections_is_no_reason_to_fall_back(self):
         refused = []

@@ -5,6 +5,9 @@ In each round, every worker has another fault for longer than its TTL, while the
 A cycle of rounds gives each worker every fault that its language can have, and ends with a full quota. After each round, the
 workers in Go and Java must be on gRPC streams, and on new ones if their fault was to break the old ones.
 
+With --bad-links, the servers stay well and only the workers' links suffer: they are slow, stall in one direction, or keep breaking, and
+the tasks are large. No term of the lock may then last longer than three TTLs, although each worker releases it after a moment.
+
 A worker takes the arguments ENDPOINTS RESOURCE ID TTL_SECONDS, and does three things at once until it is killed:
 - It takes "fleet-lock" again and again, and visits the subject "lock" for four steps. However that ends, it then puts the key
   "fleet-terms/TOKEN" with the lock as its guard.
@@ -28,9 +31,11 @@ It also reads a word from each line of its input, does the following, and prints
 """
 import argparse
 import collections
+import concurrent.futures
 import contextlib
 import functools
 import json
+import math
 import os
 import pathlib
 import random
@@ -38,6 +43,7 @@ import resource as system_limits
 import signal
 import subprocess
 import sys
+import threading
 import time
 
 import balancers
@@ -45,8 +51,9 @@ from fenced_resource import Resource, check_the_judge, serving
 
 import conclave
 from harness import GIVEN_ADDRESSES_ONLY, HOST, ROOT, SKIPPED, cluster, current_go
-from harness.calls import decoded
+from harness.calls import call, decoded
 from harness.child import Child
+from harness.link import Link
 from harness.proxy import Proxy, StreamCounter
 from harness.wait import wait_until
 
@@ -57,6 +64,7 @@ SICKNESSES = {"c++": {"callback"}, "python": {"log"}, "go": {"log", "callback", 
 FAULTS = ("kill", "burst", "pause", "executor", "blocked", "heap", "partition", "exit", "throwing")
 SERVER_FAULTS = (None, "kill", "freeze", "kill")
 BREAKING_FAULTS = ("kill", "pause", "blocked", "partition", "exit", "throwing")
+LINK_FAULTS = ("slow", "stalled up", "stalled down", "breaking")
 TTL = 5
 FAULT_SECONDS = 7
 BURST = 1300
@@ -86,6 +94,7 @@ class Worker:
         self._balancer = balancer
         self._resource_endpoint = resource_endpoint
         self._life = contextlib.ExitStack()
+        self._link = Link()
         self._proxies = []
         self._answers = 0
         self._lives = 0
@@ -97,7 +106,7 @@ class Worker:
     def start(self):
         self._lives += 1
         targets = [self._balancer] if self._balancer else self._servers.servers
-        self._proxies = [self._life.enter_context(StreamCounter([target])) for target in targets]
+        self._proxies = [self._life.enter_context(StreamCounter([target], self._link.pieces)) for target in targets]
         environment = {name: value for name, value in os.environ.items() if not name.startswith("CONCLAVE_")} | GIVEN_ADDRESSES_ONLY
         environment["PYTHONPATH"] = str(ROOT / "clients/python/src")
         if self._servers.tls:
@@ -156,6 +165,16 @@ class Worker:
                 # Unlike silence, this gives the library something to log long before its deadline.
                 with self._cut_off(Proxy.refuse):
                     yield
+            case "slow":
+                self._link.up.rate = self._link.down.rate = 64_000
+                yield
+                self._link.up.rate = self._link.down.rate = math.inf
+            case "stalled up" | "stalled down":
+                with (self._link.up if fault == "stalled up" else self._link.down).stalled():
+                    yield
+            case "breaking":
+                with self._link.up.breaking(5000), self._link.down.breaking(100_000):
+                    yield
             case "heap":
                 with self._resource.excusing(self.id):
                     self.tell(fault)
@@ -194,6 +213,7 @@ class Fleet:
         self._resource = resource
         self._workers = workers
         self._is_quota_full = False
+        self._task_value = b""
         self.left_out = []
         self.rounds = 0
         self.tasks = []
@@ -205,7 +225,7 @@ class Fleet:
         assert not self._resource.violations, self._resource.violations
 
     def _enqueue(self, count):
-        self.tasks += self._client.enqueue_many("fleet-queue", [b""] * count)
+        self.tasks += self._client.enqueue_many("fleet-queue", [self._task_value] * count)
 
     def keep_busy_until(self, what, condition):
         wait_until(what, lambda: condition() or self.keep_busy(), LIMIT, pause=0.1)
@@ -228,6 +248,42 @@ class Fleet:
             if time.monotonic() > end:
                 return
         self._fill_the_quota()
+
+    def run_on_bad_links(self, end):
+        self._task_value = b"v" * 30_000
+        with self._timing_the_lock() as terms:
+            while self.rounds < len(LINK_FAULTS) or time.monotonic() < end:
+                self.rounds += 1
+                until = time.monotonic() + random.choice((TTL / 2, FAULT_SECONDS, 4 * TTL))
+                with contextlib.ExitStack() as faults:
+                    for number, worker in enumerate(self._workers, self.rounds):
+                        faults.enter_context(worker.suffering(LINK_FAULTS[number % len(LINK_FAULTS)], self.keep_busy_until))
+                    self.keep_busy_until("the round ends", lambda until=until: time.monotonic() > until)
+                self.wait_until_all_work()
+        longest = max(last - first for first, last in terms.values())
+        print(f"the longest of {len(terms)} observed terms of the lock lasted {longest:.1f} s")
+        assert longest <= 3 * TTL
+
+    @contextlib.contextmanager
+    def _timing_the_lock(self):
+        """Yields when each owner was first and last seen. A new leader gives all sessions a new TTL, so the count starts over then."""
+        terms, is_over, server = {}, threading.Event(), self._servers.servers[0]
+
+        def look():
+            while not is_over.wait(0.2):
+                with contextlib.suppress(OSError):
+                    asked_at = time.monotonic()
+                    if owner := call(server, "/v1/lock/describe", name="fleet-lock").get("owner"):
+                        key = owner["token"], call(server, "/v3/maintenance/status")["raftTerm"]
+                        terms.setdefault(key, [time.monotonic(), 0])[1] = asked_at
+
+        with concurrent.futures.ThreadPoolExecutor(1) as thread:
+            looking = thread.submit(look)
+            try:
+                yield terms
+            finally:
+                is_over.set()
+            looking.result()
 
     def _disturb(self, faults):
         faults = {worker: fault for worker, fault in faults.items() if worker.can_have(fault) and fault not in self.left_out}
@@ -330,6 +386,7 @@ def parse_options():
     parser.add_argument("--seconds", type=float, default=0, help="adds cycles until this time has passed; the first cycle is always whole")
     parser.add_argument("--without-fault", action="append", choices=FAULTS, default=[], help="may be repeated")
     parser.add_argument("--through", choices=list(balancers.ALL), help="the workers' only endpoint, configured as in the manual")
+    parser.add_argument("--bad-links", action="store_true", help="has the links suffer instead of the workers and servers")
     options = parser.parse_args()
     if not options.native and "c++" not in options.without:
         parser.error("give --native, or --without c++")
@@ -371,7 +428,10 @@ def main():
         fleet.left_out = options.without_fault
         fleet.wait_until_all_work()
         end = time.monotonic() + options.seconds
-        fleet.run_cycle(float("inf"))
+        if options.bad_links:
+            fleet.run_on_bad_links(end)
+        else:
+            fleet.run_cycle(float("inf"))
         while time.monotonic() < end:
             random.shuffle(workers)
             fleet.run_cycle(end)

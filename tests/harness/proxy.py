@@ -186,13 +186,14 @@ class Http1Proxy(Proxy):
 class StreamCounter(Proxy):
     """Keeps the open connections that have asked for HTTP/2."""
 
-    def __init__(self, targets):
+    def __init__(self, targets, pieces=as_it_comes):
         self.open_streams = set()
+        self._counted = pieces
         super().__init__(targets, pieces=self._count)
 
     def _count(self, source, is_request):
         try:
-            for number, data in enumerate(as_it_comes(source, is_request)):
+            for number, data in enumerate(self._counted(source, is_request)):
                 if number == 0 and is_request and asks_for_http2(data):
                     self.open_streams.add(source)
                 yield data
