@@ -12,7 +12,7 @@ REQUESTS ?= 200000
 SEED ?= 1
 
 .PHONY: help setup build package test nightly interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks bench fuzz asan tsan \
-  tidy format btrfs plain arm64-test planted digests differential kubernetes control-plane helm streams year fencing endurance \
+  tidy format btrfs plain arm64-test planted digests differential kubernetes control-plane helm streams links year fencing endurance \
   machine pods power-cuts clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
@@ -194,6 +194,12 @@ streams:
 	$(call release,developer,conclave)
 	cd clients/java && mvn --batch-mode --quiet --activate-profiles checks test-compile
 	@tools/test/streams.sh
+
+## make links     the four libraries on links that are slow, stall and break
+links:
+	$(call release,developer,conclave client_conformance_driver fleet_languages_worker)
+	cd clients/java && mvn --batch-mode --quiet --activate-profiles checks test-compile
+	@tools/test/links.sh
 
 ## make year      a year in twenty minutes: renewed certificates, dead machines and reboots, under all four libraries; YEAR_SECONDS=1200
 year:
