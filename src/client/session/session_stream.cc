@@ -34,6 +34,10 @@ constexpr size_t kUnansweredKeepAlivesMax = 1024;
 // Beside the stream each session needs a call of its own, and thousands would only add to the delay.
 constexpr size_t kRenewalsBesideMax = 256;
 
+std::string without_prefix(const std::string& whole, std::string_view prefix) {
+  return whole.substr(whole.starts_with(prefix) ? prefix.size() : 0);
+}
+
 }  // namespace
 
 SessionStream::SessionStream(net::Loop& loop, UnaryCaller& calls, uint64_t seed, SessionStreamEvents& events)
@@ -75,22 +79,24 @@ void SessionStream::on_enqueued(const v1::SessionRequest& request, const net::Gr
   response.set_sequence(request.sequence());
   if (status.ok() && response.mutable_enqueued()->ParseFromString(std::string(answer)))
     return events_.on_response(loop_.now(), response);
-  // A stream outlives its token, but a call needs a valid one.
-  const bool needs_login = !auth_token_.empty() && is_unauthenticated(status);
-  const std::string prefix = status.reason + ": ";
-  const bool is_refusal = status.message.starts_with(prefix) && (status.code != net::grpc_code::kUnavailable ||
-                                                                 conclave::reason::is_transient(status.reason));
-  if (needs_login) {
+  const bool is_transient = reason::is_transient(status.reason);
+  const bool is_in_doubt = status.ok() || status.code == net::grpc_code::kUnavailable ||
+                           status.code == net::grpc_code::kCancelled ||
+                           status.code == net::grpc_code::kDeadlineExceeded ||
+                           status.code == net::grpc_code::kInternal || status.code == net::grpc_code::kUnknown;
+  if (!auth_token_.empty() && is_unauthenticated(status)) {
+    // A stream outlives its token, but a call needs a valid one.
     unary_caller_.forget_token(auth_token_);
-  } else if (is_refusal) {
-    response.mutable_error()->set_code(status.code);
-    response.mutable_error()->set_reason(status.reason);
-    response.mutable_error()->set_message(status.message.substr(prefix.size()));
+  } else if (is_transient || !is_in_doubt) {
+    // A proxy may allow only the stream. And a call can be refused before anybody has looked for its earlier attempts.
+    if (!is_transient && (status.reason.empty() || status.code == net::grpc_code::kUnimplemented ||
+                          is_access_refusal(status) || request.again()))
+      return call_->send(request.SerializeAsString());
+    v1::Error& error = *response.mutable_error();
+    error.set_code(status.code);
+    error.set_reason(reason_of(status));
+    error.set_message(without_prefix(status.message, error.reason() + ": "));
     return events_.on_response(loop_.now(), response);
-  } else if (status.code == net::grpc_code::kUnimplemented || status.code == net::grpc_code::kInvalidArgument ||
-             status.code == net::grpc_code::kResourceExhausted || is_access_refusal(status)) {
-    // It has not reached the session. A proxy may allow only the stream, and the stream gives a server's own reasons.
-    return call_->send(request.SerializeAsString());
   }
   is_broken_ = true;
   set_last_failure(fmt::format("{}: {}", server_name(), status.message), status);

@@ -139,7 +139,7 @@ class HttpTest {
       send(new Post(Kind.OPERATION, "/a", Message.of("v", i < 256 ? "" : "x".repeat(10_000)), LONG), "");
     }
     for (int expected : List.of(256, 26, 18)) {
-      peer.answer(503, "");
+      peer.answer(503, "{\"code\": 14}");
       assertEquals(expected, peer.request().lines().count());
     }
   }
