@@ -64,6 +64,11 @@ bool AnswerBudget::may_be_short() const {
   return all_.bytes() > team_bytes_max() / 4 * 3;
 }
 
+uint64_t AnswerBudget::team_with_most_connections() const {
+  const auto most = std::ranges::max_element(teams_, {}, [](const auto& team) { return team.second.connections; });
+  return most == teams_.end() ? 0 : most->first;
+}
+
 void AnswerBudget::close_stalled() {
   std::vector<AnswerShare*> stalled;
   for (const auto& [id, share] : shares_) {
@@ -91,12 +96,14 @@ AnswerShare::AnswerShare(AnswerBudget& budget, std::function<void()> close)
       usage_{.id = kFirstShareId + ++budget.last_number_},
       team_(&budget.team(0)) {
   budget_.shares_.emplace(usage_.id, this);
+  ++team_->connections;
 }
 
 AnswerShare::~AnswerShare() {
   ASSERT_CMP(usage_.reserved, ==, 0U);
   drop_unread(usage_.unread);
   budget_.shares_.erase(usage_.id);
+  --team_->connections;
 }
 
 void AnswerShare::add_unread(size_t bytes) {
@@ -116,8 +123,10 @@ void AnswerShare::join(uint64_t team) {
   if (team == team_name_ || usage_.bytes() > kSmallAnswerBytesMax) return;
   team_->unread -= usage_.unread;
   team_->reserved -= usage_.reserved;
+  --team_->connections;
   team_name_ = team;
   team_ = &budget_.team(team);
+  ++team_->connections;
   team_->unread += usage_.unread;
   team_->reserved += usage_.reserved;
 }

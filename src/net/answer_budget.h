@@ -37,6 +37,8 @@ class AnswerBudget {
   // While this is true, call close_stalled() once a second.
   [[nodiscard]] bool may_be_short() const;
   void close_stalled();
+  // Zero is the team of all connections that have joined no other.
+  [[nodiscard]] uint64_t team_with_most_connections() const;
 
  private:
   friend class AnswerHold;
@@ -46,6 +48,7 @@ class AnswerBudget {
     uint64_t id = 0;  // Teams have lower ones than connections, so the calls that waited for both go first.
     size_t unread = 0;
     size_t reserved = 0;
+    size_t connections = 0;  // of a team
     [[nodiscard]] size_t bytes() const { return unread + reserved; }
   };
   // The line in which a call waits, and when it began to.
@@ -76,6 +79,7 @@ class AnswerShare {
   [[nodiscard]] size_t unread_bytes() const { return usage_.unread; }
   // The connection serves this team from now on, unless it still has large answers of another.
   void join(uint64_t team);
+  [[nodiscard]] uint64_t team() const { return team_name_; }
   // Returns false while so much is unread that new calls had better not begin.
   [[nodiscard]] bool takes_calls() const;
   // Returns whether to keep an answer that could not wait for room, such as that of a write. It has wider limits.

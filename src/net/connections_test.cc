@@ -16,10 +16,10 @@ using std::chrono::seconds;
 class ConnectionsTest : public Http2Test {
  protected:
   // Opens a connection with a call that never finishes.
-  std::unique_ptr<RawPeer> connect_busy() {
+  std::unique_ptr<RawPeer> connect_busy(const char* path = "/test.Echo/Never") {
     const size_t before = service.counts.half_closed;
     auto peer = connect();
-    peer->send(request(1, "/test.Echo/Never", message("x")));
+    peer->send(request(1, path, message("x")));
     EXPECT_TRUE(run_until([&] { return service.counts.half_closed == before + 1; }));
     return peer;
   }
@@ -68,6 +68,17 @@ TEST_F(ConnectionsTest, TheSilentMakeRoomAndTheBusyDoNot) {
   for (const RawPeer* peer : {busy.get(), second_busy.get(), third_busy.get(), fourth_busy.get()}) {
     EXPECT_FALSE(peer->is_closed());
   }
+}
+
+TEST_F(ConnectionsTest, ATeamThatLeaksBusyConnectionsMakesRoomItself) {
+  restart({.connections_max = 6});
+  const auto bystander = connect_idle();
+  std::vector<std::unique_ptr<RawPeer>> leaked(10);
+  for (auto& peer : leaked) peer = connect_busy("/test.Echo/Join");
+  const auto newcomer = connect_idle();
+  EXPECT_TRUE(run_until([&] { return leaked[5]->is_closed(); }));
+  EXPECT_EQ(server->port_counts().evicted, 6U);
+  EXPECT_FALSE(bystander->is_closed());
 }
 
 TEST_F(ConnectionsTest, AStreamWithoutAMessageIsSilence) {

@@ -64,6 +64,8 @@ class Protocol {
   [[nodiscard]] virtual Instant timeout_at() const = 0;
   // A stream counts as busy only from its first complete message, because merely opening one costs a client nothing.
   [[nodiscard]] virtual Activity activity() const = 0;
+  // See AnswerShare::join().
+  [[nodiscard]] virtual uint64_t team() const = 0;
   // Finishes the requests in flight and refuses new ones.
   virtual void drain() = 0;
   // Refuses new requests and ends after the pending output. HTTP/2 also sends a GOAWAY frame.

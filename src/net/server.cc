@@ -76,6 +76,7 @@ class Connection final : public TcpEvents, public ProtocolHost {
 
   // Closes this connection to make room for a new one.
   void evict();
+  [[nodiscard]] uint64_t team() const { return protocol_ ? protocol_->team() : 0; }
   [[nodiscard]] Activity activity() const {
     return protocol_ && !lingering_ ? protocol_->activity() : Activity::kNoRequestYet;
   }
@@ -239,17 +240,31 @@ class TcpServer final : public Server {
   }
 
  private:
-  // Evicts one connection. Returns false if all are busy.
+  // A team that leaks connections must make room itself, even if all of its own are busy.
+  [[nodiscard]] Connection* victim_in_largest_team() const {
+    // This many may be about to send their first request. More are a flood, for which no team should pay.
+    constexpr size_t kNewConnectionsMax = 32;
+    const uint64_t team = buffered_bytes_.answers.team_with_most_connections();
+    if (team == 0 || by_activity_[static_cast<size_t>(Activity::kNoRequestYet)].size() > kNewConnectionsMax)
+      return nullptr;
+    for (const auto& list : by_activity_) {
+      if (const auto found = std::ranges::find(list, team, &Connection::team); found != list.end()) return *found;
+    }
+    return nullptr;
+  }
+
+  // Evicts one connection. Returns false if none may go.
   bool make_room() {
+    Connection* victim = victim_in_largest_team();
     for (const Activity silent : {Activity::kNoRequestYet, Activity::kIdle}) {
       const auto& list = by_activity_[static_cast<size_t>(silent)];
-      if (list.empty()) continue;
-      REACHED(net_connection_evicted);
-      ++port_counts_.evicted;
-      list.front()->evict();
-      return true;
+      if (victim == nullptr && !list.empty()) victim = list.front();
     }
-    return false;
+    if (victim == nullptr) return false;
+    REACHED(net_connection_evicted);
+    ++port_counts_.evicted;
+    victim->evict();
+    return true;
   }
 
   void accept(std::unique_ptr<TcpSocket> socket) {

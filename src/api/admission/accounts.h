@@ -85,6 +85,7 @@ struct Account {
   RateLimit read_rate;
   size_t kept_request_bytes = 0;  // of its waiting reads, and of the large requests of its other open calls
   size_t watches = 0;
+  size_t stream_bytes = 0;  // the memory of its open streams and their watches
   // Counting the waiters takes a while, so it is done once for each applied entry at most.
   size_t waiters = 0;
   LogIndex waiters_counted_at;

@@ -5,9 +5,31 @@
 #include "base/mark.h"
 
 namespace conclave::api {
+namespace {
+
+// A namespace may always have this much, however little memory is free.
+constexpr size_t kTeamStreamBytesMin = size_t{8} << 20;
+constexpr Duration kSurplusStreamLife = std::chrono::seconds(2);
+
+size_t memory_of_stream(size_t watches, size_t key_bytes) {
+  constexpr size_t kStreamBytes = 4096;
+  constexpr size_t kWatchBytes = 512;
+  // The registry of watchers has a copy of each key.
+  return kStreamBytes + (watches * kWatchBytes) + (2 * key_bytes);
+}
+
+}  // namespace
 
 StreamCall::StreamCall(Context& context, net::ServerCall& wire, const Method& method) : Call(context, wire, method) {
   context.rules_listeners().add(*this);
+  if (context.accounts().has_namespaces()) {
+    // A stream costs memory even if it never sends a request. Its credentials count only from the first one on.
+    Caller unchecked = caller();
+    const access::Check check = context.gate().check(context.keyspace(), unchecked);
+    if (!check.is_root() && check.namespace_id().is_set()) set_payer(check.namespace_id());
+    set_watch_count(0);
+    if (!has_stream_room()) context.timers().set(surplus_timer_, context.now() + kSurplusStreamLife);
+  }
   requires_leader_ = requires_leader();
   if (!requires_leader_) return;
   context.role().listeners().add(*this);
@@ -33,24 +55,45 @@ void StreamCall::on_rules_changed() {
 void StreamCall::on_namespaces_changed() {
   if (watch_count_ == 0) return;
   find_payer();
-  set_watch_count(watch_count_);
+  set_watch_count(watch_count_, key_bytes_);
 }
 
 bool StreamCall::add_watch() {
   Account& account = *context().accounts().of(payer());
-  if (const uint64_t limit = account.record.limit(keyspace::Limit::kWatches); limit != 0 && account.watches >= limit) {
+  if (const uint64_t limit = account.record.limit(keyspace::Limit::kWatches);
+      (limit != 0 && account.watches >= limit) || !has_stream_room()) {
     account.count_refusal(context().now(), keyspace::Limit::kWatches);
     return false;
   }
-  set_watch_count(watch_count_ + 1);
+  set_watch_count(watch_count_ + 1, key_bytes_);
   return true;
 }
 
-void StreamCall::set_watch_count(size_t count) {
-  if (watch_account_) watch_account_->watches -= watch_count_;
+void StreamCall::set_watch_count(size_t count, size_t key_bytes) {
+  uncount();
   watch_account_ = context().accounts().of(payer());
   watch_count_ = count;
+  key_bytes_ = key_bytes;
   watch_account_->watches += count;
+  watch_account_->stream_bytes += memory_of_stream(count, key_bytes);
+}
+
+void StreamCall::uncount() {
+  if (const std::shared_ptr<Account> account = std::exchange(watch_account_, nullptr)) {
+    account->watches -= watch_count_;
+    account->stream_bytes -= memory_of_stream(watch_count_, key_bytes_);
+  }
+}
+
+bool StreamCall::has_stream_room() {
+  return !payer().is_set() || context().accounts().of(payer())->stream_bytes <=
+                                  std::max(context().gate().response_room(), kTeamStreamBytesMin);
+}
+
+void StreamCall::SurplusTimer::on_timer(Instant now) {
+  if (call_.has_stream_room()) return;
+  call_.watch_account_->count_refusal(now, keyspace::Limit::kWatches);
+  call_.fail_before_handling(keyspace::ErrorId::kNamespaceWatches);
 }
 
 void StreamCall::on_caller_checked() {
@@ -96,7 +139,8 @@ void SlowReaderTimeout::on_timer(Instant) {
 }
 
 void StreamCall::on_closed() {
-  if (watch_count_ > 0) set_watch_count(0);
+  uncount();
+  context().timers().stop(surplus_timer_);
   context().rules_listeners().remove(*this);
   context().requests().forget(std::exchange(token_confirmation_.request_id, 0));
   if (!requires_leader_) return;

@@ -35,7 +35,9 @@ class StreamCall : public Call, public RoleListener, public RulesListener, publi
   void end_when_cut_off();
   // Counts one more watch, or returns false if the payer has reached its limit on this server.
   [[nodiscard]] bool add_watch();
-  void set_watch_count(size_t count);
+  // `key_bytes` are those of the watches, and of the requests for them that still wait.
+  void set_watch_count(size_t count, size_t key_bytes = 0);
+  [[nodiscard]] bool has_stream_room();
 
  private:
   // Confirms the stream's token with a read round, after which the token is not checked again. Without the round, a
@@ -50,12 +52,24 @@ class StreamCall : public Call, public RoleListener, public RulesListener, publi
    private:
     StreamCall& call_;
   };
+  // Ends a stream for which its namespace had no room. It is not refused at once, so that a renewal on it passes.
+  class SurplusTimer final : public TimerTarget {
+   public:
+    explicit SurplusTimer(StreamCall& call) : call_(call) {}
+    void on_timer(Instant now) override;
+
+   private:
+    StreamCall& call_;
+  };
+  void uncount();
   void on_caller_checked() final;
   void update_no_leader_timer();
 
   TokenConfirmation token_confirmation_{*this};
-  std::shared_ptr<Account> watch_account_;  // where this stream's watches are counted
+  std::shared_ptr<Account> watch_account_;  // where this stream and its watches are counted
   size_t watch_count_ = 0;
+  size_t key_bytes_ = 0;
+  SurplusTimer surplus_timer_{*this};
   bool has_started_confirmation_ = false;
   bool requires_leader_ = false;
 };

@@ -98,7 +98,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     const bool more = send_events(units);
     if (is_open()) update_slow_reader_timeout();
     // Compaction may have cancelled a watch.
-    if (is_open()) set_watch_count(stream_->watchers());
+    if (is_open()) count_watches();
     return more;
   }
   keyspace::NamespaceId stream_payer() override { return payer(); }
@@ -155,6 +155,8 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     ErrorId denial = ErrorId::kNone;
   };
 
+  void count_watches() { set_watch_count(stream_->watchers(), stream_->key_bytes() + queued_request_bytes_); }
+
   void receive(ByteView message, ErrorId denial) {
     if (queued_requests_.empty() && accepts_requests()) {
       handle_request(message, denial);
@@ -162,12 +164,14 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     }
     if (!is_open()) return;
     queued_request_bytes_ += message.size();
-    if (queued_requests_.size() >= kWatchRequestsWaitingMax || queued_request_bytes_ > kWatchRequestBytesWaitingMax) {
+    if (queued_requests_.size() >= kWatchRequestsWaitingMax || queued_request_bytes_ > kWatchRequestBytesWaitingMax ||
+        !has_stream_room()) {
       REACHED(watch_requests_refused);
       fail(ErrorId::kTooManyRequests);
       return;
     }
     queued_requests_.push_back({.message = std::string(message), .denial = denial});
+    count_watches();
   }
 
   [[nodiscard]] bool may_send() {
@@ -257,10 +261,12 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
       case etcdserverpb::WatchRequest::REQUEST_UNION_NOT_SET:
         break;  // like etcd, ignore request types from newer clients
     }
-    set_watch_count(stream_->watchers());
+    count_watches();
   }
 
   void create(const etcdserverpb::WatchCreateRequest& request) {
+    if (context().gate().memory_pressure() == MemoryPressure::kCritical)
+      return stream_->refuse(cancel_reason_of(ErrorId::kTooManyRequests));
     if (!add_watch()) return stream_->refuse(cancel_reason_of(ErrorId::kNamespaceWatches));
     keyspace::WatchCreateParams create{.key = request.key(),
                                        .range_end = request.range_end(),

@@ -144,6 +144,36 @@ TEST_F(Neighbours, UnderAWriteRateATransactionCannotScanTheSameKeysWithoutEnd) {
   }
 }
 
+// ---- Streams ----
+
+TEST_F(Neighbours, TheKeysOfWatchesCountUntilTheirStreamEnds) {
+  cluster_.service(server_id_).set_response_room(0);
+  const auto watch = [&](const std::string& user, const std::string& key) {
+    return call(user, kWatch, "create_request { key: '" + key + "' }");
+  };
+  const auto is_refused = [](const auto& stream) { return stream->sent.at(0).contains("too many requests"); };
+  Calls streams;
+  for (char c = 'a'; c < 'i'; ++c) streams.push_back(watch("ann", "a/" + std::string(1'000'000, c)));
+  EXPECT_EQ(std::ranges::count_if(streams, is_refused), 3);
+  EXPECT_FALSE(is_refused(watch("bob", "b/k")));
+  streams.clear();
+  EXPECT_FALSE(is_refused(watch("ann", "a/k")));
+}
+
+TEST_F(Neighbours, LeakedStreamsEndButTheirRenewalsPass) {
+  constexpr std::string_view kKeepAlive = "/etcdserverpb.Lease/LeaseKeepAlive";
+  cluster_.service(server_id_).set_response_room(0);
+  Calls streams;
+  while (streams.size() < 2100)
+    streams.push_back(cluster_.open(std::string(kKeepAlive), server_id_, {{"token", tokens_["ann"]}}));
+  streams.back()->send_request(testing::encode_request(kKeepAlive, "ID: 1"));
+  const auto bystander = cluster_.open(std::string(kKeepAlive), server_id_, {{"token", tokens_["bob"]}});
+  cluster_.advance(3s);
+  EXPECT_EQ(std::ranges::count(streams, "open", &FakeCall::outcome), 2048);
+  EXPECT_EQ(streams.back()->sent.size(), 1U);
+  EXPECT_EQ(bystander->outcome(), "open");
+}
+
 // ---- Reads ----
 
 TEST_F(Neighbours, ATransactionThatOnlyReadsWaitsOnlyForTheReadRate) {

@@ -87,6 +87,7 @@ void WatchStream::create(const WatchCreateParams& request) {
   watcher->next_revision = request.start_revision == 0 ? visible_revision + 1 : request.start_revision;
   watcher->start_revision = request.start_revision;
   if (request.start_revision > visible_revision) future_start_revisions_.insert(request.start_revision);
+  key_bytes_ += watcher->begin.size() + watcher->end.size();
   watchers_.emplace(id, std::move(owned));
   queue_control_response({.revision = visible_revision, .watch_id = id, .created = true});
   hub_.add(watcher);
@@ -104,6 +105,7 @@ void WatchStream::remove_watcher(Watcher* watcher) {
       start != future_start_revisions_.end()) {
     future_start_revisions_.erase(start);
   }
+  key_bytes_ -= watcher->begin.size() + watcher->end.size();
   watchers_.erase(watcher->id);
   hub_.mark_stream_ready(this);  // a progress request may have been waiting for this watcher
 }

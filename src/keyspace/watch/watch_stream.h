@@ -65,6 +65,7 @@ class WatchStream {
   // Returns whether the stream pins history because it is partway through a large revision.
   [[nodiscard]] bool pins_history() const { return streaming_count_ > 0; }
   [[nodiscard]] size_t watchers() const { return watchers_.size(); }
+  [[nodiscard]] size_t key_bytes() const { return key_bytes_; }
   template <class Visit>
   void for_each_watched_range(Visit visit) const {
     for (const auto& [id, watcher] : watchers_) visit(watcher->range());
@@ -95,6 +96,7 @@ class WatchStream {
   WatchHub& hub_;
   Options options_;
   std::map<int64_t, std::unique_ptr<Watcher>> watchers_;
+  size_t key_bytes_ = 0;  // of all watchers
   int64_t next_watch_id_ = 0;
   std::deque<ControlResponse> control_responses_;
   std::deque<Watcher*> pending_watchers_;

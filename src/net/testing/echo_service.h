@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "net/answer_budget.h"
 #include "net/server.h"
 
 namespace conclave::net {
@@ -24,7 +25,7 @@ struct EchoCounts {
 // - Flood sends one MiB for each byte of the message.
 // - Huge sends 65 MiB at once.
 // - FourParts announces four bytes, and sends each byte of the message as a part. It fails if there are too few.
-// - Never does not respond.
+// - Never does not respond. Nor does Join, which puts its connection into a team.
 // - Refuse fails with status 9, and Reason does so with a reason.
 // - Busy echoes any message and then fails with status 8 and a retry hint.
 // - Header returns the value of x-test.
@@ -74,6 +75,8 @@ class EchoHandler final : public CallHandler {
     } else if (path_ == "/test.Echo/Header") {
       call_.send(std::string(call_.header("x-test")));
       call_.finish({});
+    } else if (path_ == "/test.Echo/Join") {
+      call_.answer_share()->join(1);
     } else if (path_ != "/test.Echo/Never") {
       send_pending();
     }
