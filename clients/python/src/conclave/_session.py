@@ -296,7 +296,9 @@ class Session:
         if isinstance(error, Rejected):
             self._on_refusal(request, error)
             return
-        if not isinstance(error, NoAnswer | TimeoutError):
+        if isinstance(error, MemoryError):
+            log.error("Conclave: an unexpected error on the library's thread", exc_info=error)
+        elif not isinstance(error, NoAnswer | TimeoutError):
             # A response of an unexpected shape must not leave the session deaf.
             log.debug("Conclave: cannot handle the response to %s", request.kind, exc_info=error)
         self._fail_over(error)
