@@ -5,7 +5,7 @@ import signal
 import time
 
 from keys import changes
-from scenario import MARK, SHORT_TTL, IsolatedScenario, language, wait_until
+from scenario import MARK, PASSWORD, SHORT_TTL, IsolatedScenario, language, wait_until
 
 from harness import suite
 from harness.calls import decoded, encoded
@@ -116,6 +116,14 @@ class Links(OnALink):
         driver.unlock()
         self.wait_for_claims(0)
         self.assertEqual((driver.expect("ended", name=self.name)["reason"], len(stuck), self.exists("queue/t")), ("", 1, False))
+
+    def test_a_large_enqueue_is_refused_like_a_small_one(self):
+        self.enable_access_control()
+        driver = self.driver(password=PASSWORD)
+        for queue in "zoo", "/", "queue":
+            small, large = (driver.answer_to("enqueue", name=queue, task="t", value="v" * size) for size in (1, 2**16))
+            self.assertEqual(large, small)
+            self.assertEqual(large["event"], "enqueued" if queue == "queue" else "failed")
 
     def test_the_link_breaks_at_seeded_offsets(self):
         driver, watcher, chance = self.driver_on_link(), self.driver_on_link(), random.Random(1)

@@ -239,7 +239,7 @@ class Fleet:
             return [key for worker in self._workers for kind in kinds
                     if self._resource.writes[key := (worker.language, kind)] < before[key] + writes]
 
-        self.keep_busy_until(lambda: f"work for {idle()}", lambda: not idle())
+        self.keep_busy_until(lambda: f"work for {idle()}, with {self._client.describe_pool('fleet-pool')}", lambda: not idle())
 
     def run_cycle(self, end):
         """Stops after the round in which the time `end` has passed."""
@@ -259,6 +259,9 @@ class Fleet:
                     for number, worker in enumerate(self._workers, self.rounds):
                         faults.enter_context(worker.suffering(LINK_FAULTS[number % len(LINK_FAULTS)], self.keep_busy_until))
                     self.keep_busy_until("the round ends", lambda until=until: time.monotonic() > until)
+                self.wait_until_all_work(["lock", "task"])
+                # The pool would keep items from workers that are lost this often, for up to ten minutes.
+                surely(lambda: self._client.retry_items("fleet-pool"))
                 self.wait_until_all_work()
         longest = max(last - first for first, last in terms.values())
         print(f"the longest of {len(terms)} observed terms of the lock lasted {longest:.1f} s")
