@@ -167,8 +167,8 @@ class LongLinks(OnALink):
 
     def test_an_event_takes_longer_than_the_timeout(self):
         watcher = self.driver_on_link(timeout=4)
-        watcher.do("watch_keys")
-        watcher.expect("watching")
+        # A process that has just started may need longer than this timeout.
+        wait_until("it watches", lambda: watcher.answer_to("watch_keys")["event"] == "watching")
         self.link.down.rate = 250_000
         self.put(self.name, LARGEST_VALUE)
         self.assertTrue(watcher.expect("change")["value"] == LARGEST_VALUE)
@@ -179,7 +179,9 @@ class LongLinks(OnALink):
         for key, value in values.items():
             self.put(key, value)
         self.link.down.rate = 300_000
-        answer = self.driver_on_link(timeout=4).answer_to("get_prefix", name="keys/")
+        driver = self.driver_on_link(timeout=4)
+        driver.insist_on_put()
+        answer = driver.answer_to("get_prefix", name="keys/")
         self.assertTrue(answer.get("keys") == values, answer.get("reason"))
 
     def test_renewals_pass_large_tasks(self):

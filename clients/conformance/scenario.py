@@ -110,6 +110,7 @@ class Driver(Child):
     def answer_to(self, command, **fields):
         """Returns the first event that ends a command, while no other is running."""
         kinds = ("deleted", "ended", "enqueued", "failed", "joined", "keys", "leader", "not_acquired", "schedule", "stored")
+        kinds += ("watching",) if command == "watch_keys" else ()
         before = {kind: len(self.events(kind)) for kind in kinds}
         self.do(command, **fields)
         return wait_until(f"an answer to {command}", lambda: [event for kind in kinds for event in self.events(kind)[before[kind]:]])[0]

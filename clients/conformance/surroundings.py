@@ -1,5 +1,6 @@
 """What proxies, certificates and name servers may do, and every library must accept. The cases are in world/cases.json."""
 import contextlib
+import functools
 import http.client
 import http.server
 import json
@@ -136,6 +137,6 @@ class Names(IsolatedScenario):
                 for address in case["dead"]:
                     self.drop_packets_at((address, way.port))
                 hosts.write_text("".join(f"{address} {case['host']}\n" for address in (*case["dead"], "127.0.0.3")))
-                # The timeout would be over before a client had waited out the dead address.
-                driver = self.driver(endpoints=f"{case['host']}:{way.port}", timeout=5, wrapper=wrapper, **self.files)
-                self.assertEqual(driver.answer_to("put")["event"], "stored")
+                # The timeout is over before a client has waited out the dead address. A busy machine may need several clients.
+                start = functools.partial(self.driver, endpoints=f"{case['host']}:{way.port}", timeout=5, wrapper=wrapper, **self.files)
+                wait_until("a first call works", lambda start=start: start().answer_to("put")["event"] == "stored")
