@@ -24,8 +24,8 @@ def run(options: argparse.Namespace) -> None:
     with MixedCluster("conclave", 3, old) as cluster:
         first, second, last = cluster.servers
 
-        def ask(*words: str) -> Any:
-            return json.loads(expect(new, first, *words, "-o", "json"))
+        def ask(*words: str, at: Any = first) -> Any:
+            return json.loads(expect(new, at, *words, "-o", "json"))
 
         def let_a_run_die() -> None:
             expect(new, first, "queue", "failed", expect(new, first, "queue", "take", "q").splitlines()[0])
@@ -67,6 +67,12 @@ def run(options: argparse.Namespace) -> None:
         expect(old, first, "history", "tick", says="NOT_STARTED")
         expect(new, first, "history", "deleted-long-ago", code=1, says="the records of a schedule may be missing")
         expect_whole_history()
+
+        expect(new, first, "namespace", "create", "team")
+        expect(new, first, "schedule", "create", "team/s", "@daily", "--queue", "team/q")
+        with MixedCluster("conclave", 1, old) as older:
+            wait_until("feature level 8", lambda: int(ask("settings", at=older.servers[0])["feature_level"]) == 8)
+            expect(new, first, "namespace", "move", "team", "--to", older.endpoints, "--yes", code=1, says="NOT_YET: the schedule team/s")
     print("upgrade: schedules have a past from feature level 9 on, and the history of version 0.3 is whole")
 
 
