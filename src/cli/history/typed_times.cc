@@ -326,7 +326,7 @@ Result<TypedTime> parse_time(std::string_view typed, int64_t now_ms) {
   if (const Result<void> zone = check_local_zone(); !zone) return std::unexpected(zone.error());
   // A schedule's run can have a note, as in "03:00 CEST (02:30 does not exist)".
   const size_t note = typed.find(" (");
-  const bool has_note = typed.ends_with(" does not exist)") || typed.ends_with(" runs once)");
+  const bool has_note = note != std::string_view::npos && TimeScanner(typed.substr(note + 2)).number(2, 2);
   std::string lower = with_separators(with_numeric_date(in_lower_case(has_note ? typed.substr(0, note) : typed)));
   lower.erase(lower.find_last_not_of(' ') + 1);
   TimeScanner text(lower);
