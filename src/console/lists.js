@@ -38,7 +38,7 @@ export function rememberList(key, load, keptMsMin = 0) {
 }
 
 /** Returns a name that sorts just before all names with the prefix. @param {string} prefix */
-function justBefore(prefix) {
+export function justBefore(prefix) {
 	return prefix.replace(/.$/su, (last) => `${String.fromCodePoint((last.codePointAt(0) || 1) - 1)}\u{10ffff}`);
 }
 

@@ -1,4 +1,4 @@
-// Schedules: when they last ran and will run next, and why runs were skipped.
+// Schedules: their past, skipped and next runs.
 import { mayChange } from './access.js';
 import { act, actionButton, ask } from './actions.js';
 import { addressOf } from './address.js';
@@ -76,8 +76,7 @@ async function scheduleDetail(name) {
 	const schedule = await read('/v1/schedule/describe', { name, next_runs: 5 });
 	if (schedule instanceof ApiError) return detailPanel(name, answered(schedule, () => null));
 	const { settings, obstacle } = schedule;
-	/** @param {Amount} ms */
-	const timeLimit = (ms) => (toNumber(ms) ? exactDuration(ms) : muted('no limit'));
+	const timeLimit = (ms = '0') => (toNumber(ms) ? exactDuration(ms) : muted('no limit'));
 	return detailPanel(name,
 		subheading('Settings', mayChange(name) && [
 			actionButton(settings.paused ? 'Resume' : 'Pause', name, () => setPaused(name, !settings.paused)),

@@ -6,7 +6,7 @@ import { toBytes } from './bytes.js';
 import { h } from './dom.js';
 import { count, hex } from './format.js';
 import { listing } from './listing.js';
-import { readList, readNames } from './lists.js';
+import { justBefore, readList, readNames } from './lists.js';
 import { rowsMax } from './pace.js';
 import { inScope } from './scope.js';
 import { breakable } from './table.js';
@@ -20,8 +20,11 @@ async function findTasks(text) {
 	const task = text.replace(/.*\//s, '');
 	const queues = (unlessRefused(await readNames('queues'))?.rows ?? [])
 		.filter((queue) => (queue.waiting || queue.later || queue.dead || queue.running) && `${queue.name}/${task}`.endsWith(text));
-	const live = await Promise.all(queues.slice(0, ASKED_QUEUES_MAX).map(async ({ name }) =>
-		(unlessRefused(await readRarely('/v1/queue/task', { queue: name, task })) ? `${name}/${task}` : [])));
+	/** @param {string} queue */
+	const has = async (queue) =>
+		unlessRefused(await readRarely('/v1/queue/tasks', { queue, after: justBefore(task), count: 1 }))?.tasks?.[0].task === task;
+	const live = await Promise.all(queues.slice(0, ASKED_QUEUES_MAX).map(async ({ name, dead }) =>
+		(await has(name) || (dead && await has(`${name}.dead`)) ? `${name}/${task}` : [])));
 	const past = unlessRefused(await readRarely('/v1/timeline/query', { task, name: task !== text && maySee(`${text}/`) ? text : '' }));
 	const names = new Set([...live.flat(), ...(past?.records ?? []).map(({ name }) => name)]);
 	const isWhole = past && !past.cursor && !(past.gaps && queues.length > ASKED_QUEUES_MAX);

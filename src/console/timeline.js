@@ -1,4 +1,4 @@
-// The past of a lock, an election, a pool, a queue, a schedule or a task, from the servers' timeline.
+// The past of a page's subject, from the servers' timeline.
 import { addressWith, currentAddress } from './address.js';
 import { readRarely } from './api.js';
 import { h } from './dom.js';
