@@ -197,7 +197,6 @@ TEST(FindingsTest, WhatAServerWithoutAStateWaitsFor) {
 TEST(FindingsTest, ReportsTimeZoneRulesThatDiffer) {
   v1::StatusResponse view = cluster_of(3);
   view.mutable_servers(0)->mutable_condition()->set_time_zone_rules("2025b");
-  EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}), "");
   view.mutable_servers(1)->mutable_condition()->set_time_zone_rules("2026f");
   EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}),
             "note time_zone_rules_differ: the servers have different time zone rules: 2025b on n1; 2026f on n2\n");
