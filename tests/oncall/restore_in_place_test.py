@@ -37,7 +37,8 @@ class InPlace(Operator):
         old = contents(server.data)
         (self.cluster.directory / "cut.db").write_text("cut")
         self.restore("not a whole snapshot", file="cut.db")
-        self.restore("cannot rename", kept=str(server.data / "inside"))
+        self.restore("cannot move into itself", kept=str(server.data / "inside"))
+        self.restore("should hold it does not exist", kept="missing/old")
         self.restore("Nothing was changed", kept=str(server.data))
         self.assertEqual(contents(server.data), old)
 

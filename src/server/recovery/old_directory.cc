@@ -27,6 +27,14 @@ Status reopen_unused_restore(env::Disk& disk, const std::string& data, const std
   return disk.sync_directory("");
 }
 
+std::string why_not_renamed(std::error_code error) {
+  if (error == std::errc::invalid_argument) return "a directory cannot move into itself. Choose a place beside it";
+  if (error == std::errc::cross_device_link) return "they are on different file systems. Choose a place beside it";
+  if (error == std::errc::no_such_file_or_directory) return "the directory that should hold it does not exist";
+  if (error == std::errc::device_or_resource_busy) return "a mount point, or a path that ends in a dot, cannot move";
+  return error.message();
+}
+
 }  // namespace
 
 Status move_old_directory(const std::string& data, const std::string& kept) {
@@ -46,7 +54,7 @@ Status move_old_directory(const std::string& data, const std::string& kept) {
   }
   if (std::filesystem::exists(kept, error)) return reopen_unused_restore(*disk, data, kept);
   std::filesystem::rename(data, kept, error);
-  if (error) return fail(ErrorCode::kIo, "cannot rename {} to {}: {}", data, kept, error.message());
+  if (error) return fail(ErrorCode::kIo, "cannot rename {} to {}: {}", data, kept, why_not_renamed(error));
   ASSIGN_OR_RETURN(const auto parent, env::PosixDisk::open_directory(kept + "/.."));
   return parent->sync_directory("");
 }
