@@ -1,5 +1,5 @@
 # Prometheus alerts for Conclave. Scrape each cluster as one job whose name starts with "conclave".
-# Clusters in different namespaces of Kubernetes may share that name.
+# Clusters may share that name if their label `namespace` or `cluster` differs.
 # The runbook links are relative to the source tree, or to share/doc/conclave in a package.
 groups:
   - name: conclave-servers
@@ -13,45 +13,64 @@ groups:
           summary: "Prometheus cannot reach the server {{ $labels.instance }}."
           runbook_url: docs/operate/monitoring.md#conclaveserverdown
 
+      # A pod that is Pending or absent has no series `up`, so only the other servers miss it.
+      - alert: ConclaveServerMissing
+        expr: max by (cluster, namespace, job, peer) (conclave_peer_connected{job=~"conclave.*"}) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            No server of {{ with $labels.cluster }}{{ . }}/{{ end }}{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
+            reaches the member {{ $labels.peer }}.
+          runbook_url: docs/operate/monitoring.md#conclaveservermissing
+
       # This also fires when no server answers at all.
       - alert: ConclaveNoLeader
         expr: >-
-          count by (namespace, job) (up{job=~"conclave.*"})
-          unless on (namespace, job) (conclave_raft_has_leader{job=~"conclave.*"} == 1)
+          count by (cluster, namespace, job) (up{job=~"conclave.*"})
+          unless on (cluster, namespace, job) (conclave_raft_has_leader{job=~"conclave.*"} == 1)
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "The cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has no leader and accepts no writes."
+          summary: >-
+            The cluster {{ with $labels.cluster }}{{ . }}/{{ end }}{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
+            has no leader and accepts no writes.
           runbook_url: docs/operate/monitoring.md#conclavenoleader
 
       # A cluster of one has no peers and never tolerates a failure, so it is left out.
       - alert: ConclaveOneFailureLeft
         expr: >-
-          max by (namespace, job) (conclave_failures_tolerated{job=~"conclave.*"}) == 0
-          and on (namespace, job) conclave_peer_connected{job=~"conclave.*"}
+          max by (cluster, namespace, job) (conclave_failures_tolerated{job=~"conclave.*"}) == 0
+          and on (cluster, namespace, job) conclave_peer_connected{job=~"conclave.*"}
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "One more failure stops the cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}."
+          summary: >-
+            One more failure stops the cluster {{ with $labels.cluster }}{{ . }}/{{ end }}{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}.
           runbook_url: docs/operate/monitoring.md#conclaveonefailureleft
 
       - alert: ConclaveSparesUsedUp
-        expr: max by (namespace, job) (conclave_spares_used_up{job=~"conclave.*"}) == 1
+        expr: max by (cluster, namespace, job) (conclave_spares_used_up{job=~"conclave.*"}) == 1
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "The cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has used up its spares."
+          summary: >-
+            The cluster {{ with $labels.cluster }}{{ . }}/{{ end }}{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
+            has used up its spares.
           runbook_url: docs/operate/monitoring.md#conclavesparesusedup
 
       - alert: ConclavePermitOverdue
-        expr: max by (namespace, job) (conclave_stop_permits_overdue{job=~"conclave.*"}) > 0
+        expr: max by (cluster, namespace, job) (conclave_stop_permits_overdue{job=~"conclave.*"}) > 0
         labels:
           severity: warning
         annotations:
-          summary: "A server of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has had a permit to stop for longer than planned."
+          summary: >-
+            A server of {{ with $labels.cluster }}{{ . }}/{{ end }}{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
+            has had a permit to stop for longer than planned.
           runbook_url: docs/operate/monitoring.md#conclavepermitoverdue
 
       - alert: ConclaveServerLagging
@@ -83,7 +102,7 @@ groups:
       # History does not count toward the quota, and a quota of 0 means that there is none.
       - alert: ConclaveQuotaNearlyUsed
         expr: |
-          max by (namespace, job) (
+          max by (cluster, namespace, job) (
             (conclave_store_bytes{job=~"conclave.*"} - conclave_history_bytes{job=~"conclave.*"})
             / (etcd_server_quota_backend_bytes{job=~"conclave.*"} > 0)
           ) > 0.8
@@ -91,7 +110,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota."
+          summary: >-
+            The cluster {{ with $labels.cluster }}{{ . }}/{{ end }}{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
+            uses {{ $value | humanizePercentage }} of its quota.
           runbook_url: docs/operate/monitoring.md#conclavequotanearlyused
 
       - alert: ConclaveMemoryShort
@@ -114,11 +135,13 @@ groups:
 
       # increase() extrapolates, and without rounding five changes would count as more than five.
       - alert: ConclaveLeaderChangesOften
-        expr: max by (namespace, job) (round(increase(etcd_server_leader_changes_seen_total{job=~"conclave.*"}[1h]))) > 5
+        expr: max by (cluster, namespace, job) (round(increase(etcd_server_leader_changes_seen_total{job=~"conclave.*"}[1h]))) > 5
         labels:
           severity: warning
         annotations:
-          summary: "The leader of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has changed {{ $value }} times in an hour."
+          summary: >-
+            The leader of {{ with $labels.cluster }}{{ . }}/{{ end }}{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
+            has changed {{ $value }} times in an hour.
           runbook_url: docs/operate/monitoring.md#conclaveleaderchangesoften
 
       - alert: ConclaveCertificateExpiring
@@ -148,7 +171,7 @@ groups:
     rules:
       # Items that wait for the pool's --delay or --rejoin are unassigned on purpose.
       - alert: ConclavePoolItemWithoutOwner
-        expr: sum by (namespace, job, pool) (conclave_pool_items_unserved{job=~"conclave.*", reason!~"delayed|kept"}) > 0
+        expr: sum by (cluster, namespace, job, pool) (conclave_pool_items_unserved{job=~"conclave.*", reason!~"delayed|kept"}) > 0
         for: 1m
         labels:
           severity: warning
@@ -158,7 +181,7 @@ groups:
 
       # A few poisonous items can set a healthy worker aside for a minute or two.
       - alert: ConclavePoolWorkerSetAside
-        expr: max by (namespace, job, pool, worker) (conclave_pool_worker_failures{job=~"conclave.*"}) > 0
+        expr: max by (cluster, namespace, job, pool, worker) (conclave_pool_worker_failures{job=~"conclave.*"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -167,7 +190,7 @@ groups:
           runbook_url: docs/operate/monitoring.md#conclavepoolworkersetaside
 
       - alert: ConclavePoolWorkerKeepsItems
-        expr: max by (namespace, job, pool, worker) (conclave_pool_worker_late_items{job=~"conclave.*"}) > 0
+        expr: max by (cluster, namespace, job, pool, worker) (conclave_pool_worker_late_items{job=~"conclave.*"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -176,24 +199,28 @@ groups:
           runbook_url: docs/operate/monitoring.md#conclavepoolworkerkeepsitems
 
       - alert: ConclaveLockWaitedForLong
-        expr: max by (namespace, job) (conclave_lock_longest_wait_seconds{job=~"conclave.*"}) > 15 * 60
+        expr: max by (cluster, namespace, job) (conclave_lock_longest_wait_seconds{job=~"conclave.*"}) > 15 * 60
         labels:
           severity: warning
         annotations:
-          summary: "A client of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has waited {{ $value | humanizeDuration }} for a lock."
+          summary: >-
+            A client of {{ with $labels.cluster }}{{ . }}/{{ end }}{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
+            has waited {{ $value | humanizeDuration }} for a lock.
           runbook_url: docs/operate/monitoring.md#conclavelockwaitedforlong
 
       - alert: ConclaveElectionWithoutLeader
-        expr: max by (namespace, job) (conclave_elections_without_leader{job=~"conclave.*"}) > 0
+        expr: max by (cluster, namespace, job) (conclave_elections_without_leader{job=~"conclave.*"}) > 0
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "An election in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has observers or candidates, but no leader."
+          summary: >-
+            An election in {{ with $labels.cluster }}{{ . }}/{{ end }}{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
+            has observers or candidates, but no leader.
           runbook_url: docs/operate/monitoring.md#conclaveelectionwithoutleader
 
       - alert: ConclaveQueueDeadTasks
-        expr: max by (namespace, job, queue) (conclave_queue_tasks{job=~"conclave.*", state="dead"}) > 0
+        expr: max by (cluster, namespace, job, queue) (conclave_queue_tasks{job=~"conclave.*", state="dead"}) > 0
         labels:
           severity: warning
         annotations:
@@ -201,7 +228,7 @@ groups:
           runbook_url: docs/operate/monitoring.md#conclavequeuedeadtasks
 
       - alert: ConclaveQueueTaskWaitsLong
-        expr: max by (namespace, job, queue) (conclave_queue_oldest_seconds{job=~"conclave.*", queue!~".+[.]dead"}) > 15 * 60
+        expr: max by (cluster, namespace, job, queue) (conclave_queue_oldest_seconds{job=~"conclave.*", queue!~".+[.]dead"}) > 15 * 60
         labels:
           severity: warning
         annotations:
@@ -209,7 +236,7 @@ groups:
           runbook_url: docs/operate/monitoring.md#conclavequeuetaskwaitslong
 
       - alert: ConclaveQueueWorkerSetAside
-        expr: max by (namespace, job, queue, worker) (conclave_queue_worker_failures{job=~"conclave.*"}) > 0
+        expr: max by (cluster, namespace, job, queue, worker) (conclave_queue_worker_failures{job=~"conclave.*"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -237,8 +264,8 @@ groups:
 
       - alert: ConclaveNamespaceNearQuota
         expr: >-
-          max by (namespace, job, name) (conclave_namespace_stored_bytes{job=~"conclave.*"})
-          / max by (namespace, job, name) (conclave_namespace_limit{job=~"conclave.*", limit="stored_bytes"}) > 0.8
+          max by (cluster, namespace, job, name) (conclave_namespace_stored_bytes{job=~"conclave.*"})
+          / max by (cluster, namespace, job, name) (conclave_namespace_limit{job=~"conclave.*", limit="stored_bytes"}) > 0.8
         for: 5m
         labels:
           severity: warning
@@ -248,7 +275,7 @@ groups:
 
       # Closing a namespace is meant to refuse it.
       - alert: ConclaveNamespaceRefused
-        expr: sum by (namespace, job, name, limit) (rate(conclave_namespace_refusals_total{job=~"conclave.*", limit!="closed"}[2m])) > 0
+        expr: sum by (cluster, namespace, job, name, limit) (rate(conclave_namespace_refusals_total{job=~"conclave.*", limit!="closed"}[2m])) > 0
         for: 5m
         labels:
           severity: warning

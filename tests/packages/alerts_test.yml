@@ -19,6 +19,40 @@ tests:
               summary: "Prometheus cannot reach the server n1."
               runbook_url: docs/operate/monitoring.md#conclaveserverdown
 
+  - name: A member without a target is missed, but not for a restart or one broken link
+    interval: 1m
+    input_series:
+      - {series: 'conclave_peer_connected{job="conclave", instance="n1", peer="e"}', values: 1 0x10}
+      - {series: 'conclave_peer_connected{job="conclave", instance="n2", peer="e"}', values: 1 0x10}
+      - {series: 'conclave_peer_connected{job="conclave", instance="n1", peer="d"}', values: 0x10}
+      - {series: 'conclave_peer_connected{job="conclave", instance="n2", peer="d"}', values: 1x10}
+      - {series: 'conclave_peer_connected{job="conclave", instance="n1", peer="c"}', values: 1x4 0 0 1x4}
+    alert_rule_test:
+      - {alertname: ConclaveServerMissing, eval_time: 5m, exp_alerts: []}
+      - alertname: ConclaveServerMissing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, peer: e}
+            exp_annotations:
+              summary: "No server of conclave reaches the member e."
+              runbook_url: docs/operate/monitoring.md#conclaveservermissing
+
+  - name: The leader in another Kubernetes cluster does not count
+    interval: 1m
+    input_series:
+      - {series: 'up{job="conclave", namespace="shop", cluster="eu"}', values: 1x5}
+      - {series: 'up{job="conclave", namespace="shop", cluster="us"}', values: 1x5}
+      - {series: 'conclave_raft_has_leader{job="conclave", namespace="shop", cluster="eu"}', values: 1x5}
+      - {series: 'conclave_raft_has_leader{job="conclave", namespace="shop", cluster="us"}', values: 0x5}
+    alert_rule_test:
+      - alertname: ConclaveNoLeader
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: conclave, namespace: shop, cluster: us}
+            exp_annotations:
+              summary: "The cluster us/shop/conclave has no leader and accepts no writes."
+              runbook_url: docs/operate/monitoring.md#conclavenoleader
+
   - name: A cluster has no leader if no server knows one, or none answers
     interval: 1m
     input_series:

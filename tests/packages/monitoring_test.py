@@ -20,7 +20,7 @@ RULES_FILE = ROOT / "deploy/alerts.yml"
 RULE_TESTS_FILE = ROOT / "tests/packages/alerts_test.yml"
 RULES = [rule for group in yaml.safe_load(RULES_FILE.read_text())["groups"] for rule in group["rules"]]
 DASHBOARD = json.loads((ROOT / "deploy/dashboard.json").read_text())
-PANEL_QUERIES = [target["expr"].replace("$job", "conclave").replace("$namespace", ".*").replace("$__rate_interval", "1m")
+PANEL_QUERIES = [re.sub(r"\$namespace|\$cluster", ".*", target["expr"]).replace("$job", "conclave").replace("$__rate_interval", "1m")
                  for panel in DASHBOARD["panels"] for target in panel["targets"]]
 SELECTOR = re.compile(r"\w+\{[^}]*\}")
 
@@ -32,10 +32,10 @@ class Rules(packaged.Case):
     def test_promtool_tests_them(self):
         run(tool("promtool", "prometheus/usr/bin"), "test", "rules", RULE_TESTS_FILE)
 
-    def test_no_rule_mixes_the_clusters_of_two_namespaces(self) -> None:
+    def test_no_rule_mixes_two_clusters(self) -> None:
         for rule in RULES:
             for labels in re.findall(r"\b(?:by|on) \((.*?)\)", rule["expr"]):
-                self.assertLessEqual({"namespace", "job"}, set(labels.split(", ")), rule["alert"])
+                self.assertLessEqual({"cluster", "namespace", "job"}, set(labels.split(", ")), rule["alert"])
 
     def test_each_alert_is_tested_both_firing_and_silent(self):
         checks = [check for test in yaml.safe_load(RULE_TESTS_FILE.read_text())["tests"] for check in test["alert_rule_test"]]
@@ -153,7 +153,7 @@ class Metrics(packaged.Case):
                                'ALERTS{alertname="ConclavePoolWorkerKeepsItems", pool="stuck", worker="deaf"}',
                                'ALERTS{alertname="ConclaveQueueWorkerSetAside", queue="jobs", worker="bad"}'])
         self.cluster.servers[0].kill()
-        self.wait_for_results(['ALERTS{alertname="ConclaveServerDown"}', 'ALERTS{alertname="ConclaveOneFailureLeft"}'])
+        self.wait_for_results([f'ALERTS{{alertname="Conclave{name}"}}' for name in ("ServerDown", "ServerMissing", "OneFailureLeft")])
         self.cluster.servers[1].kill()
         self.wait_for_results(['ALERTS{alertname="ConclaveNoLeader"}'])
 
