@@ -54,7 +54,7 @@ backups:
   # A ReadWriteMany claim that all servers share. Without it, each server keeps its backups on its own volume.
   existingClaim: ""
 
-# While `file` is set, THE SERVERS ARE STOPPED, and Jobs restore a backup to their volumes. See docs/operate/kubernetes.md.
+# While `file` is set, THE SERVERS ARE STOPPED, and you can start Jobs that restore their volumes. See docs/operate/kubernetes.md.
 restore:
   # The file's path within `claim`, or "-" to send it with `kubectl attach`.
   file: ""
@@ -72,6 +72,8 @@ monitoring:
   podMonitor: false
   # The other alerts. They cover all clusters, so one release is enough.
   alerts: false
+  # The series' label `cluster`. Set it if several Kubernetes clusters feed one Prometheus.
+  cluster: ""
   # The labels by which your Prometheus selects the two objects.
   labels: {}
 

@@ -65,7 +65,8 @@ class OnControlPlane(unittest.TestCase):
             "metadata": {"name": self.namespace, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
 
     def attempt(self, program: str, *arguments: str, text: str = "") -> subprocess.CompletedProcess[str]:
-        environment = {"PATH": os.environ["PATH"], "HOME": str(self.directory), "KUBECONFIG": str(self.directory / "kubeconfig")}
+        path = f"{os.environ['PATH']}:{ROOT}/build/kubectl/usr/bin"
+        environment = {"PATH": path, "HOME": str(self.directory), "KUBECONFIG": str(self.directory / "kubeconfig")}
         return run(program, *arguments, "--namespace", self.namespace, env=environment, input=text)
 
     def helm(self, *arguments: str, text: str = "") -> str:
@@ -105,8 +106,8 @@ class OnControlPlane(unittest.TestCase):
             self.plane.call("PATCH", f"{self.pod_path(pod)}/status", {"status": {"phase": phase, "conditions": [condition]}})
 
 
-def main() -> None:
-    if missing := [name for name in ("helm", *PROGRAMS) if not cluster.program(name)]:
+def main(*more_programs: str) -> None:
+    if missing := [name for name in ("helm", *PROGRAMS, *more_programs) if not cluster.program(name)]:
         print(f"these are not on PATH: {', '.join(missing)}")
         sys.exit(SKIPPED)
     suite.main()

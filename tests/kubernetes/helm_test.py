@@ -30,7 +30,7 @@ EVERYTHING = {
     "placement": {"onePerNode": False, "nodeSelector": {"disk": "fast"}, "tolerations": [{"operator": "Exists"}],
                   "priorityClassName": "system-cluster-critical"},
     "backups": {"enabled": True, "every": "30m", "keep": 48, "existingClaim": "shared"},
-    "monitoring": {"podMonitor": True, "alerts": True, "labels": {"release": "prometheus"}},
+    "monitoring": {"podMonitor": True, "alerts": True, "cluster": "eu", "labels": {"release": "prometheus"}},
     "platformAssignsUser": True, "ipv6": True, "extraArgs": ["--history-age=1h"]}
 
 
@@ -94,26 +94,35 @@ class Files(unittest.TestCase):
 
 class Alerts(unittest.TestCase):
     def test_an_outage_alerts_for_its_own_cluster(self) -> None:
+        self.check_outages("--namespace={}", 'job="conclave", namespace="{}"')
+
+    def test_two_kubernetes_clusters_may_feed_one_prometheus(self) -> None:
+        self.check_outages("--set=monitoring.cluster={}", 'job="conclave", namespace="default", cluster="{}"')
+        (monitor,) = render("PodMonitor", "monitoring.podMonitor=true,monitoring.cluster=eu")
+        self.assertEqual(monitor["spec"]["podMetricsEndpoints"][0]["relabelings"][0]["replacement"], "eu")
+
+    def check_outages(self, flag: str, labels: str) -> None:
         promtool = shutil.which("promtool") or shutil.which("promtool", path=ROOT / "build/prometheus/usr/bin")
         if not promtool:
             self.skipTest("promtool is missing; tools/setup.sh installs it")
         directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         # As the manual advises, only one release has the common rules.
-        for namespace, common in ("production", "false"), ("staging", "true"):
-            (rules,) = render("PrometheusRule", f"monitoring.podMonitor=true,monitoring.alerts={common}", f"--namespace={namespace}")
-            (directory / namespace).write_text(json.dumps(rules["spec"]))
+        for place, common in ("production", "false"), ("staging", "true"):
+            (rules,) = render("PrometheusRule", f"monitoring.podMonitor=true,monitoring.alerts={common}", flag.format(place))
+            (directory / place).write_text(json.dumps(rules["spec"]))
         metrics = "up", "conclave_raft_has_leader", "conclave_failures_tolerated", "conclave_peer_connected"
         # How those go on after five good minutes, by the alert that must follow.
         fates = {"": "1x15 1x15 1x15 1x15", "ConclaveOneFailureLeft": "1x15 1x15 0x15 0x15",
                  "ConclaveNoLeader": "0x15 stale stale stale", "ConclaveServersGone": "stale stale stale stale"}
         tests = [{
             "interval": "1m",
-            "input_series": [{"series": f'{metric}{{job="conclave", namespace="{namespace}"}}', "values": f"1x5 {values}"}
-                             for namespace, alert in story.items() for metric, values in zip(metrics, fates[alert].split(), strict=True)],
+            "input_series": [{"series": f"{metric}{{{labels.format(place)}}}", "values": f"1x5 {values}"}
+                             for place, alert in story.items() for metric, values in zip(metrics, fates[alert].split(), strict=True)],
             "promql_expr_test": [{
-                "expr": 'sum by (alertname, job, namespace) (ALERTS{alertstate="firing", severity="critical"})', "eval_time": "15m",
-                "exp_samples": [{"labels": f'{{alertname="{alert}", job="conclave", namespace="{namespace}"}}', "value": 1}
-                                for namespace, alert in story.items() if alert]}],
+                "expr": 'sum by (alertname, cluster, job, namespace) (ALERTS{alertstate="firing", severity="critical"})',
+                "eval_time": "15m",
+                "exp_samples": [{"labels": f'{{alertname="{alert}", {labels.format(place)}}}', "value": 1}
+                                for place, alert in story.items() if alert]}],
         } for story in ({"production": one, "staging": other} for one in fates for other in fates)]
         (directory / "test").write_text(json.dumps({"rule_files": ["production", "staging"], "tests": tests}))
         done = run(promtool, "test", "rules", directory / "test")
@@ -164,6 +173,14 @@ class Releases(OnControlPlane):
         self.assertEqual(self.objects("issuers", "cert-manager.io"), {})
         self.assertEqual([each["spec"]["issuerRef"] for each in self.objects("certificates", "cert-manager.io").values()],
                          [{"name": "ours"}] * 2)
+
+    def test_the_notes_name_a_missing_claim(self) -> None:
+        install = "install", "conclave", CHART, "--set=backups.enabled=true,backups.existingClaim=shared"
+        self.assertNotIn("WARNING", self.helm(*install, "--dry-run"))
+        self.assertIn("claim shared, which does not exist", self.helm(*install, "--dry-run=server"))
+        self.plane.call("POST", f"/api/v1/namespaces/{self.namespace}/persistentvolumeclaims", {
+            "metadata": {"name": "shared"}, "spec": {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}})
+        self.assertNotIn("WARNING", self.helm(*install))
 
     def test_the_notes_name_values_that_do_nothing(self) -> None:
         def named(*arguments: str, text: str = "") -> list[str]:

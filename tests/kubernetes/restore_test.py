@@ -2,12 +2,13 @@
 """The manual's restore on Kubernetes. Real controllers create the pods, and this test runs their commands in the kubelets' place.
 
 restore_test.py [--conclave BINARY] [unittest's arguments]
-Needs what helm_test.py needs, and root: each server has a network namespace. A claim or a Secret is a directory.
+Needs what helm_test.py needs, kubectl and root: each server has a network namespace. A claim or a Secret is a directory.
 """
 import os
 import pathlib
 import re
 import shutil
+import subprocess
 from typing import Any
 
 from chart import CHART, SERVERS, OnControlPlane, main, render, run
@@ -19,6 +20,8 @@ from harness.suite import OPTIONS
 from harness.wait import wait_until
 
 FINISH = "restore.file=,restore.name=,restore.claim="
+MANUAL = (ROOT / "docs/operate/kubernetes.md").read_text().partition("## Restoring")[2].replace("\\\n", "")
+*FIND_JOBS, START_JOBS, WAIT_FOR_JOBS = re.findall(r"^\$ (.*kubectl .*)", MANUAL, re.M)
 
 
 class Restore(OnControlPlane):
@@ -93,24 +96,32 @@ class Restore(OnControlPlane):
         for server in self.running:
             server.stop()
 
+    def follow_manual(self, *commands: str) -> subprocess.CompletedProcess[str]:
+        return self.attempt("sh", "-ec", "\n".join(commands).replace("-n conclave", f"-n {self.namespace}"))
+
+    def expect_jobs(self, condition: str) -> None:
+        wait_until(f"three Jobs are {condition}", lambda: sum(
+            (each["type"], each["status"]) == (condition, "True")
+            for job in self.objects("jobs", "batch").values() for each in job["status"].get("conditions", [])) == 3, LIMIT, pause=0.2)
+
     def run_jobs(self, error: str = "", count: int = 3) -> None:
+        started = self.follow_manual(*FIND_JOBS, START_JOBS)
+        self.assertEqual(started.returncode, 0, started.stderr)
         for pod in self.pods_of_jobs(3)[:count]:
             with (self.backup if pod["spec"]["containers"][0].get("stdinOnce") else pathlib.Path(os.devnull)).open("rb") as attached:
                 done = run(*self.command_of(pod), stdin=attached)
             self.assertEqual(done.returncode != 0, bool(error), done.stderr)
             self.assertIn(error, done.stderr)
-            if not error:
-                self.report(pod["metadata"]["name"], ready=False, phase="Succeeded")
-        if not error:
+            self.report(pod["metadata"]["name"], ready=False, phase="Failed" if error else "Succeeded")
+        if error:
+            self.expect_jobs("Failed")
+        else:
             wait_until("the Jobs have succeeded", lambda: count == sum(
                 job["status"].get("succeeded", 0) for job in self.objects("jobs", "batch").values()), LIMIT, pause=0.2)
 
     def finish(self) -> None:
-        page = (ROOT / "docs/operate/kubernetes.md").read_text().partition("## Restoring")[2]
-        waits = "\n".join(re.findall(r"^\$ (.*kubectl .*)", page, re.M)).replace("-n conclave", f"-n {self.namespace}")
-        if shutil.which("kubectl"):
-            done = self.attempt("sh", "-ec", waits)
-            self.assertEqual((done.returncode, len(re.findall(r"job.* condition met", done.stdout))), (0, 3), done.stderr)
+        done = self.follow_manual(*FIND_JOBS, WAIT_FOR_JOBS)
+        self.assertEqual((done.returncode, len(re.findall(r"job.* condition met", done.stdout))), (0, 3), done.stderr)
         self.upgrade(FINISH)
         self.start_and_expect("saved")
 
@@ -119,12 +130,13 @@ class Restore(OnControlPlane):
         self.assertEqual([self.conclave("kv", "get", "state", "-o", "value", at=name).strip() for name in SERVERS], [state] * 3)
 
     def test_from_a_pipe_and_never_twice(self) -> None:
-        self.assertIn("STOPPED", self.upgrade("restore.file=-,restore.name=monday"))
+        self.assertIn("STOPPED", self.upgrade("restore.file=-,restore.name=20261231"))
         self.run_jobs("a server still runs")
         self.stop_servers()
+        self.upgrade("restore.file=-")
         self.run_jobs()
         self.finish()
-        self.assertIn("found 3 of 3", run(OPTIONS.conclave, "recover", "plan", *self.volumes.glob("*/before-monday")).stdout)
+        self.assertIn("found 3 of 3", run(OPTIONS.conclave, "recover", "plan", *self.volumes.glob("*/before-20261231")).stdout)
         self.conclave("kv", "put", "state", "newest")
 
         self.helm("rollback", "conclave")
@@ -132,6 +144,30 @@ class Restore(OnControlPlane):
         self.run_jobs("was done before")
         self.repair(FINISH)
         self.start_and_expect("newest")
+
+        # Without these, nothing on the volumes remembers the restore.
+        for kept in list(self.volumes.glob("*/before-*")):
+            shutil.rmtree(kept)
+        old_values = self.helm("get", "values", "conclave", "--revision=3", "--output=yaml")
+        for mistake in ("rollback", "conclave", "3"), ("upgrade", "conclave", CHART, "--values=-"):
+            self.helm(*mistake, text=old_values)
+            self.stop_servers()
+            self.expect_jobs("Suspended")
+            self.helm("rollback", "conclave")
+            self.start_and_expect("newest")
+
+    def test_a_failed_upgrade_restores_nothing(self) -> None:
+        values = "restore.file=-,restore.name=a"
+        self.assertIn("Forbidden", self.refusal(f"{values},storage.size=20Gi"))
+        self.expect_jobs("Suspended")
+        self.assertEqual(self.follow_manual(*FIND_JOBS, "echo $jobs").stdout, "\n")
+        self.assertIn("Delete them first", self.refusal("image.tag=new"))
+        self.helm("install", "other", CHART, "--dry-run=server")
+        self.attempt("sh", "-ec", self.refusal(values).partition("Delete them first: ")[2]).check_returncode()
+        self.upgrade(values)
+        self.stop_servers()
+        self.run_jobs()
+        self.finish()
 
     def test_from_a_servers_claim_after_mistakes(self) -> None:
         wait_until("there is a scheduled backup", lambda: any(self.volumes.glob("data-conclave-1/backups/*.db")), LIMIT)
@@ -166,4 +202,4 @@ class Restore(OnControlPlane):
 
 
 if __name__ == "__main__":
-    main()
+    main("kubectl")

@@ -232,7 +232,9 @@ class Pods(unittest.TestCase):
         self.shell(f"""
             {CHANGE} --set {values}
             kubectl -n conclave wait --for=delete --timeout={LIMIT}s pod {" ".join(SERVERS)}
-            jobs=$(kubectl -n conclave get jobs -o name -l app.kubernetes.io/name=conclave,app.kubernetes.io/component=restore)
+            attempt=$(kubectl -n conclave get statefulset conclave -o jsonpath='{{.metadata.annotations.conclave/restore-jobs}}')
+            jobs=$(kubectl -n conclave get jobs -o name -l conclave/restore-jobs=$attempt)
+            kubectl -n conclave patch $jobs -p '{{"spec":{{"suspend":false}}}}'
             {send}
             kubectl -n conclave wait --for=condition=Complete --timeout={LIMIT}s $jobs
             {CHANGE} --wait --timeout {LIMIT}s --set restore.file=,restore.name=,restore.claim=""")

@@ -17,6 +17,7 @@
 {{- $_ := set $idle "without monitoring.podMonitor or monitoring.alerts" (dict "monitoring.labels" $monitoring.labels) -}}
 {{- end -}}
 {{- if not $monitoring.podMonitor -}}
+{{- $_ := set $idle "without monitoring.podMonitor" (dict "monitoring.cluster" $monitoring.cluster) -}}
 {{- $_ := set $idle "for this release without monitoring.podMonitor, unless you scrape it yourself" (dict "monitoring.alerts" $monitoring.alerts) -}}
 {{- end -}}
 {{- if include "conclave.versionInRepository" . -}}

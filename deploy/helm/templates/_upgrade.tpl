@@ -1,6 +1,6 @@
 {{/*
 What an upgrade may do to the servers. `helm upgrade --reuse-values` leaves out the defaults of values that the installed chart
-lacked, so no template counts on those of restore, repairRevision, platformAssignsUser and extraNames.
+lacked, so no template counts on those of restore, repairRevision, platformAssignsUser, extraNames and monitoring.cluster.
 */}}
 
 {{/* Helm carries values over to later upgrades. A switch would therefore stay on, but a revision passes. */}}
@@ -13,6 +13,22 @@ lacked, so no template counts on those of restore, repairRevision, platformAssig
 {{- if (.Values.restore).file -}}
 {{- $attempt := list .Release.Name .Release.Revision .Chart.Version .Values | toJson | sha256sum | trunc 8 -}}
 {{ include "conclave.name" . | trunc 40 }}-restore-{{ $attempt }}
+{{- end -}}
+{{- end -}}
+
+{{/* Helm loses track of Jobs when an upgrade fails, and then never deletes them. The StatefulSet names those that count. */}}
+{{- define "conclave.refuseStrayJobs" -}}
+{{- $name := include "conclave.name" . -}}
+{{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "conclave/restore-jobs" "" -}}
+{{- $strays := list -}}
+{{- range (lookup "batch/v1" "Job" .Release.Namespace "").items -}}
+  {{- $attempt := dig "labels" "conclave/restore-jobs" $current .metadata -}}
+  {{- if and (ne $attempt $current) (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) $name) -}}
+    {{- $strays = append $strays .metadata.name -}}
+  {{- end -}}
+{{- end -}}
+{{- with $strays -}}
+  {{- fail (printf "a failed upgrade has left Jobs of a restore behind. Delete them first: kubectl -n %s delete job %s" $.Release.Namespace (join " " .)) -}}
 {{- end -}}
 {{- end -}}
 
@@ -33,7 +49,7 @@ Where the chart is only rendered, `lookup` finds nothing, and nothing is refused
     {{- if $restore -}}
       {{- $job := printf "%s-%d" $restore $number -}}
       {{- if not (lookup "batch/v1" "Job" $.Release.Namespace $job | dig "status" "succeeded" 0) -}}
-        {{- fail (printf "the restore is not finished: the Job %s has not succeeded. Wait for it, or read its log and restore again. To start the servers on what their volumes hold now, add %s" $job $override) -}}
+        {{- fail (printf "the restore is not finished: the Job %s has not succeeded. Start it and wait for it, or read its log and restore again. To start the servers on what their volumes hold now, add %s" $job $override) -}}
       {{- end -}}
     {{- end -}}
     {{- $podName := printf "%s-%d" $name $number -}}

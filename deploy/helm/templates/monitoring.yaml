@@ -1,4 +1,5 @@
 {{- $name := include "conclave.name" . -}}
+{{- $cluster := .Values.monitoring.cluster -}}
 {{- $labels := merge (dict "app.kubernetes.io/name" $name) .Values.monitoring.labels -}}
 {{- if .Values.monitoring.podMonitor }}
 ---
@@ -13,6 +14,12 @@ spec:
     matchLabels: {{- include "conclave.serverLabels" . | nindent 6 }}
   podMetricsEndpoints:
     - port: ops
+      {{- with $cluster }}
+      relabelings:
+        - action: replace
+          targetLabel: cluster
+          replacement: {{ quote . }}
+      {{- end }}
 {{- end }}
 {{- /* Some collectors define the kind PodMonitor, but take no rules. */}}
 {{- $kinds := .Capabilities.APIVersions }}
@@ -34,12 +41,12 @@ spec:
     - name: conclave-release
       rules:
         - alert: ConclaveServersGone
-          expr: absent(up{job="{{ $name }}", namespace="{{ .Release.Namespace }}"})
+          expr: absent(up{job="{{ $name }}", namespace="{{ .Release.Namespace }}"{{ with $cluster }}, cluster="{{ . }}"{{ end }}})
           for: 3m
           labels:
             severity: critical
           annotations:
-            summary: "Prometheus finds no server of the cluster {{ .Release.Namespace }}/{{ $name }}."
+            summary: "Prometheus finds no server of the cluster {{ with $cluster }}{{ . }}/{{ end }}{{ .Release.Namespace }}/{{ $name }}."
             runbook_url: docs/operate/monitoring.md#conclaveserversgone
     {{- end }}
 {{- end }}

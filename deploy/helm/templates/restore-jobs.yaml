@@ -1,13 +1,15 @@
 {{- /*
-A restore is a state of the release in which no server runs, so nobody can leave it switched on unawares. restore.name keeps a
-rollback or an old values file from doing it again.
+A restore is a state of the release in which no server runs, so nobody can leave it switched on unawares. Helm also creates these Jobs
+for a rollback, an old values file or an upgrade that then fails. So they are suspended, and no value can start them.
 */ -}}
 {{- with $jobs := include "conclave.restoreJobs" . -}}
 {{- $name := include "conclave.name" $ -}}
 {{- $restore := $.Values.restore -}}
 {{- $isPiped := eq $restore.file "-" -}}
 {{- $source := ternary "" ($restore.claim | default $.Values.backups.existingClaim) $isPiped -}}
-{{- if not $restore.name -}}
+{{- /* A date is a number to Helm, and a float once it has been stored. */ -}}
+{{- $word := ternary (int64 $restore.name) ($restore.name | default "") (kindIs "float64" $restore.name) -}}
+{{- if not $word -}}
 {{- fail "restore.file needs restore.name: a word that no earlier restore had, such as monday" -}}
 {{- end -}}
 {{- if not (or $isPiped $source) -}}
@@ -32,9 +34,12 @@ metadata:
   labels:
     app.kubernetes.io/name: {{ $name }}
     app.kubernetes.io/component: restore
+    conclave/restore-jobs: {{ $jobs }}
 spec:
-  # It fails until its server has stopped.
-  backoffLimit: 6
+  # The operator starts it once the servers have stopped.
+  suspend: true
+  # A Job that tried again would restore the volume whenever its server stopped next.
+  backoffLimit: 0
   template:
     metadata:
       labels:
@@ -59,7 +64,7 @@ spec:
             - --name={{ $name }}-{{ $number }}
             - --join={{ include "conclave.join" $ }}
             - --data=/var/lib/conclave/data
-            - --move-old-to=/var/lib/conclave/before-{{ $restore.name }}
+            - --move-old-to=/var/lib/conclave/before-{{ $word }}
           {{- if $isPiped }}
           stdin: true
           stdinOnce: true

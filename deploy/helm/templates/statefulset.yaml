@@ -1,5 +1,6 @@
 {{- $name := include "conclave.name" . -}}
 {{- include "conclave.refuseAnotherSize" . -}}
+{{- include "conclave.refuseStrayJobs" . -}}
 {{- include "conclave.refuseUnsafeUpgrade" . -}}
 {{- $restore := include "conclave.restoreJobs" . -}}
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
