@@ -71,8 +71,8 @@ class Service final : public net::Service, public node::ReplicaClients {
   // Returns the Raft status that the replica reported last.
   [[nodiscard]] const raft::Status& role() const { return context_.role().status(); }
   [[nodiscard]] const Alarms& alarms() { return context_.alarms(); }
-  // For the simulator. See coordination::Coordinator::find_disagreement().
-  [[nodiscard]] std::optional<std::string> find_disagreement() const { return sessions_.find_disagreement(); }
+  // For the simulator. It returns the first invariant that does not hold.
+  [[nodiscard]] std::optional<std::string> find_disagreement();
   [[nodiscard]] bool is_access_control_enabled() { return context_.gate().rules().enabled(); }
   // Increases whenever a member's record changes (members.h).
   [[nodiscard]] uint64_t member_records_version() const { return member_records_version_; }

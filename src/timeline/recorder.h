@@ -23,6 +23,10 @@
 #include "timeline/record.h"
 #include "timeline/schedule_events.h"
 
+namespace conclave::coordination {
+class StateCheck;
+}
+
 namespace conclave::timeline {
 
 // The time at which this server applied an entry.
@@ -59,6 +63,7 @@ class Recorder {
   [[nodiscard]] bool has_news() const;
   [[nodiscard]] std::vector<Batch> take_batches();
   [[nodiscard]] const QueueMetrics& queue_metrics() const { return queue_metrics_; }
+  void check_state(coordination::StateCheck& check) const;
 
  private:
   struct Client {

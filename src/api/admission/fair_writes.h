@@ -16,6 +16,10 @@
 #include "keyspace/store/store.h"
 #include "node/common/write_window.h"
 
+namespace conclave::coordination {
+class StateCheck;
+}
+
 namespace conclave::api {
 
 // Returns the size of the values that the charge's kept keys have now.
@@ -49,6 +53,8 @@ class FairWrites {
   // Returns false while so much waits that further large requests had better stay with their clients. `account` is
   // null if only the request itself will tell its namespace.
   [[nodiscard]] bool wants_upload(const Account* account) const;
+  // An account that counts a write which has ended would refuse its team for ever.
+  void check_state(const Account& account, coordination::StateCheck& check) const;
 
  private:
   struct Admitted {

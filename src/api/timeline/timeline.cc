@@ -448,6 +448,10 @@ void Timeline::cancel(RequestId id) {
 int64_t Timeline::current_ms() const {
   return impl_->current_ms();
 }
+void Timeline::check_state(coordination::StateCheck& check) const {
+  if (is_on()) impl_->recorder().check_state(check);
+}
+
 std::string Timeline::metrics_text() const {
   std::string text;
   if (is_on()) impl_->add_metrics(text);

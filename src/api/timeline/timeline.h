@@ -11,6 +11,9 @@
 #include "base/types.h"
 #include "timeline/limits.h"
 
+namespace conclave::coordination {
+class StateCheck;
+}
 namespace conclave::env {
 class Disk;
 }
@@ -75,6 +78,7 @@ class Timeline {
   [[nodiscard]] int64_t current_ms() const;
 
   [[nodiscard]] std::string metrics_text() const;
+  void check_state(coordination::StateCheck& check) const;
 
  private:
   class Impl;
