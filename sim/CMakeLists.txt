@@ -23,7 +23,7 @@ conclave_library(conclave_sim_raft
 
 # The suites that run full servers, from api::Service down.
 conclave_library(conclave_sim_node
-  SOURCES access/access_check.cc access/access_cluster.cc access/access_operator.cc access/access_requests.cc access/access_rules.cc
+  SOURCES access/access_check.cc access/access_calls.cc access/access_operator.cc access/access_requests.cc access/access_rules.cc
     access/access_suite.cc coordination/checks/blame_check.cc coordination/checks/candidate_check.cc coordination/checks/group_check.cc
     coordination/checks/layers_check.cc
     access/access_clients.cc coordination/checks/claim_history.cc coordination/checks/enqueue_check.cc coordination/checks/idle_check.cc
@@ -44,6 +44,9 @@ conclave_library(conclave_sim_schedules
   DEPENDS conclave_sim_node conclave_sim_timeline
   BATCHED)
 conclave_library(conclave_sim_timeline SOURCES timeline/check.cc timeline/reader.cc timeline/suite.cc DEPENDS conclave_sim_node BATCHED)
+
+# All of the above at once.
+conclave_library(conclave_sim_all SOURCES all/meetings.cc all/suite.cc DEPENDS conclave_sim_schedules conclave_sim_timeline BATCHED)
 
 # Which cluster a directory belongs to, under an operator who makes mistakes.
 conclave_library(conclave_sim_formation
@@ -73,7 +76,7 @@ conclave_library(conclave_sim_vectors
 
 conclave_binary(simulate SOURCES simulate.cc
   DEPENDS conclave_sim_formation conclave_sim_raft conclave_sim_node conclave_sim_regions conclave_sim_schedules conclave_sim_vectors conclave_sim_timeline
-    conclave_sim_workers CLI11::CLI11)
+    conclave_sim_all conclave_sim_workers CLI11::CLI11)
 
 conclave_test(sim_test
   SOURCES disk/disk_test.cc run/decisions_test.cc run/range_test.cc run/swarm_test.cc world/clock_test.cc world/network_test.cc
@@ -116,6 +119,7 @@ if(CONCLAVE_SANITIZE)
   set(recovery_range --seeds 5-14 --seconds 120)
   set(move_range --seeds 5-10 --seconds 120)
   set(workers_range --seeds 1-9)
+  set(all_range --seeds 2-9 --seconds 15)
 else()
   set(raft_range --seeds 41-120 --seconds 60 --coverage)
   set(node_range --seeds 1-100 --seconds 60 --coverage)
@@ -133,6 +137,7 @@ else()
   set(recovery_range --seeds 1-100 --seconds 120 --coverage)
   set(move_range --seeds 1-200 --seconds 120 --coverage)
   set(workers_range --seeds 1-400 --coverage)
+  set(all_range --seeds 1-300 --seconds 30 --coverage)
 endif()
 
 # simulation(NAME ARGUMENT ...): a test that runs `simulate`. A simulation has no deadline, so it yields the processor to
@@ -199,6 +204,9 @@ simulation(namespaces.twice namespaces --seeds 1-2 --seconds 15 --twice)
 # Schedules, while the wall clocks jump.
 simulated_range(schedules schedules "--seeds;1-8;--seconds;60" "${schedules_range}")
 simulation(schedules.twice schedules --seeds 1-2 --seconds 30 --twice)
+# Random subsets of all those workloads at once.
+simulated_range(all all "--seeds;2-9;--seconds;15" "${all_range}")
+simulation(all.twice all --seeds 2-3 --seconds 15 --twice)
 # Founding, wiping and restoring, by an operator who makes mistakes.
 simulated_range(formation formation "--seeds;1-10;--seconds;120" "${formation_range}")
 simulation(formation.interrupted_readmission formation --seed 1000722 --seconds 120)

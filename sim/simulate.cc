@@ -8,6 +8,7 @@
 #include <CLI/CLI.hpp>
 
 #include "sim/access/access_suite.h"
+#include "sim/all/suite.h"
 #include "sim/coordination/layers_suite.h"
 #include "sim/formation/suite.h"
 #include "sim/move/suite.h"
@@ -204,6 +205,7 @@ int main(int argc, char** argv) {
   conclave::sim::add_namespaces_suite();
   conclave::sim::add_schedules_suite();
   conclave::sim::add_timeline_suite();
+  conclave::sim::add_all_suite();
   conclave::sim::add_vectors_suite();
   conclave::sim::add_formation_suite();
   conclave::sim::add_recovery_suite();

@@ -159,7 +159,8 @@ void AccessCheck::check_entry(const NodeCheck::AppliedCommand& command) {
   if (command.error == keyspace::ErrorId::kAuthOldRevision) ++result_.counts["entries stopped at apply"];
   const auto writer = write_calls_.find({command.header.origin, entry_name(command.header, command.body)});
   if (writer == write_calls_.end()) {
-    if (kind == CommandKind::kPut || kind == CommandKind::kDeleteRange || kind == CommandKind::kTxn) {
+    if (is_only_writer_ &&
+        (kind == CommandKind::kPut || kind == CommandKind::kDeleteRange || kind == CommandKind::kTxn)) {
       check_.report_violation(fmt::format("entry {} is a write that no client asked for", command.index));
     }
     return;

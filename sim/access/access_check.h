@@ -60,6 +60,7 @@ class AccessCheck final : public NodeCheck::Observer {
   };
 
   AccessCheck(NodeCheck& check, RunResult& result);
+  void expect_other_writers() { is_only_writer_ = false; }
 
   // --- The current state. References to rules are valid until the next entry is applied.
   [[nodiscard]] const AccessRules& rules() const { return rule_versions_.back().rules; }
@@ -113,6 +114,7 @@ class AccessCheck final : public NodeCheck::Observer {
 
   NodeCheck& check_;
   RunResult& result_;
+  bool is_only_writer_ = true;
   std::function<void()> on_rules_changed_;
   LogIndex applied_index_;
   std::vector<RulesVersion> rule_versions_;

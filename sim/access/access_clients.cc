@@ -10,7 +10,7 @@ namespace {
 
 using std::chrono::milliseconds;
 using std::chrono::seconds;
-using Answer = AccessCluster::Answer;
+using Answer = AccessCalls::Answer;
 
 constexpr const char* kSessionSecret = "the secret of every session";
 constexpr uint64_t kOperationsPerSession = 8;
@@ -27,15 +27,17 @@ void fill_session_identity(v1::SessionIdentity& identity, int64_t session, uint6
 
 }  // namespace
 
-AccessClients::AccessClients(AccessCluster& cluster)
+AccessClients::AccessClients(World& world, NodeCluster& cluster, RunResult& result)
     : cluster_(cluster),
-      access_check_(cluster.access_check()),
-      random_(cluster.generator("access.clients")),
-      requests_(access_check_, cluster.generator("access.requests")),
-      operator_(access_check_, cluster.generator("access.operator")) {}
+      calls_(world, cluster, result),
+      access_check_(calls_.access_check()),
+      random_(calls_.generator("access.clients")),
+      requests_(access_check_, calls_.generator("access.requests")),
+      operator_(access_check_, calls_.generator("access.operator")) {}
 
 void AccessClients::start() {
-  access_check_.on_rules_changed([this] { cluster_.after({}, [this] { probe_lagging_servers(); }); });
+  if (cluster_.has_own_clients()) access_check_.expect_other_writers();
+  access_check_.on_rules_changed([this] { calls_.after({}, [this] { probe_lagging_servers(); }); });
   schedule_repeatedly(milliseconds(55), &AccessClients::run_operator_action);
   schedule_repeatedly(seconds(10), &AccessClients::transfer);
   schedule_repeatedly(milliseconds(100), &AccessClients::renew_token);
@@ -46,7 +48,7 @@ void AccessClients::start() {
 }
 
 void AccessClients::schedule_repeatedly(Duration mean, void (AccessClients::*act)()) {
-  cluster_.after(random_.exponential(mean), [this, mean, act] {
+  calls_.after(random_.exponential(mean), [this, mean, act] {
     if (is_load_stopped_) return;
     (this->*act)();
     schedule_repeatedly(mean, act);
@@ -83,7 +85,7 @@ void AccessClients::renew_token() {
   // Sometimes reuse the last password. It may be outdated while a server still remembers a login that used it.
   std::string& password = last_passwords_[name];
   if (password.empty() || random_.chance(2, 3)) password = user->password;
-  log_in(cluster_.pick_server(), name, password);
+  log_in(calls_.pick_server(), name, password);
 }
 
 void AccessClients::log_in(size_t node, const std::string& name, const std::string& password) {
@@ -93,7 +95,7 @@ void AccessClients::log_in(size_t node, const std::string& name, const std::stri
   AccessRequest request{.path = "/etcdserverpb.Auth/Authenticate",
                         .message = message.SerializeAsString(),
                         .required_permissions = {.allows_anonymous = true}};
-  cluster_.call(node, std::move(request), [this, name, password](const Answer& answer) {
+  calls_.call(node, std::move(request), [this, name, password](const Answer& answer) {
     etcdserverpb::AuthenticateResponse response;
     if (answer.outcome != AccessOutcome::kAllowed || !response.ParseFromString(answer.message)) return;
     if (const auto generation = access_check_.note_login(*answer.call, name, password)) {
@@ -111,34 +113,34 @@ void AccessClients::run_operator_action() {
   if (random_.coin())
     request.caller = random_.chance(1, 4) ? draw_caller() : Caller{.credentials = {.certificate = "root"}};
   ++pending_rule_change_count_;
-  cluster_.call(std::move(request), [this](const Answer&) { --pending_rule_change_count_; });
+  calls_.call(std::move(request), [this](const Answer&) { --pending_rule_change_count_; });
 }
 
 void AccessClients::send_key_request() {
   AccessRequest request = requests_.draw(draw_caller());
-  const size_t node = cluster_.pick_server();
+  const size_t node = calls_.pick_server();
   if (!request.required_permissions.leases_written.empty() && random_.chance(1, 4)) {
-    cluster_.call(node, requests_.put_on_lease({.credentials = {.is_local = true}},
-                                               request.required_permissions.leases_written.front()));
+    calls_.call(node, requests_.put_on_lease({.credentials = {.is_local = true}},
+                                             request.required_permissions.leases_written.front()));
   }
-  cluster_.call(node, std::move(request));
+  calls_.call(node, std::move(request));
 }
 
 void AccessClients::grant_lease() {
-  const int64_t lease = ++last_lease_id_;
-  cluster_.call(AccessRequests::grant(draw_caller(), lease), [this, lease](const Answer& answer) {
+  const int64_t lease = cluster_.next_lease().value();
+  calls_.call(AccessRequests::grant(draw_caller(), lease), [this, lease](const Answer& answer) {
     if (answer.outcome == AccessOutcome::kAllowed) requests_.add_lease(lease);
   });
 }
 
 void AccessClients::watch() {
-  cluster_.watch(cluster_.pick_server(), requests_.watch(draw_caller()), seconds(3));
+  calls_.watch(calls_.pick_server(), requests_.watch(draw_caller()), seconds(3));
 }
 
 void AccessClients::probe_lagging_servers() {
-  for (size_t node = 0; node < cluster_.size(); ++node) {
-    if (!cluster_.is_up(node)) continue;
-    const AccessRules& old = access_check_.rules_at(cluster_.applied(node));
+  for (size_t node = 0; node < calls_.size(); ++node) {
+    if (!calls_.is_up(node)) continue;
+    const AccessRules& old = access_check_.rules_at(calls_.applied(node));
     if (&old == &access_check_.rules()) continue;
     for (int drawn = 0; drawn < kProbeAttempts; ++drawn) {
       const Caller caller = draw_caller();
@@ -147,11 +149,11 @@ void AccessClients::probe_lagging_servers() {
       if (old.allows(caller, request.required_permissions) ==
           access_check_.rules().allows(caller, request.required_permissions))
         continue;
-      cluster_.count("calls aimed at a server with outdated rules");
+      calls_.count("calls aimed at a server with outdated rules");
       if (watches) {
-        cluster_.watch(node, std::move(request), seconds(3));
+        calls_.watch(node, std::move(request), seconds(3));
       } else {
-        cluster_.call(node, std::move(request));
+        calls_.call(node, std::move(request));
       }
       break;
     }
@@ -161,7 +163,7 @@ void AccessClients::probe_lagging_servers() {
 // --- Sessions. Each takes and releases a few locks, and is then left to expire.
 
 void AccessClients::open_session() {
-  const Session session{.id = ++last_lease_id_, .user = draw_user(random_)};
+  const Session session{.id = cluster_.next_lease().value(), .user = draw_user(random_)};
   v1::OpenSession message;
   message.set_session(session.id);
   message.set_secret(kSessionSecret);
@@ -169,7 +171,7 @@ void AccessClients::open_session() {
   AccessRequest request{.path = "/conclave.v1.Sessions/Open",
                         .message = message.SerializeAsString(),
                         .caller = draw_caller(session.user)};
-  cluster_.call(std::move(request), [this, session](const Answer& answer) {
+  calls_.call(std::move(request), [this, session](const Answer& answer) {
     if (answer.outcome == AccessOutcome::kAllowed) acquire(session);
   });
 }
@@ -195,12 +197,12 @@ void AccessClients::acquire(Session session) {
   request.message = message.SerializeAsString();
   request.entry = AccessCheck::entry_name(
       {.session = SessionId(static_cast<uint64_t>(session.id)), .sequence = session.sequence}, {});
-  cluster_.call(std::move(request), [this, session, name](const Answer& answer) {
+  calls_.call(std::move(request), [this, session, name](const Answer& answer) {
     // Stop here, because the server withdraws a cancelled call and the oracle does not model that.
     if (answer.outcome == AccessOutcome::kUnknown) return;
     v1::LocksHeld held;
     const int64_t token = held.ParseFromString(answer.message) && held.claims_size() == 1 ? held.claims(0).token() : 0;
-    cluster_.after(random_.exponential(milliseconds(200)), [this, session, name, token] {
+    calls_.after(random_.exponential(milliseconds(200)), [this, session, name, token] {
       if (token == 0) {
         acquire(session);
       } else {
@@ -220,9 +222,9 @@ void AccessClients::release(Session session, const std::string& name, int64_t to
                         .caller = random_.coin() ? draw_caller(session.user) : draw_caller(),
                         .required_permissions = {.allows_anonymous = true}};
   const bool has_right = access_check_.allows(request.caller, {.writes = {span_of_folder(name)}});
-  cluster_.call(std::move(request), [this, session, has_right](const Answer& answer) {
+  calls_.call(std::move(request), [this, session, has_right](const Answer& answer) {
     if (answer.outcome != AccessOutcome::kAllowed) return;
-    if (!has_right) cluster_.count("locks released without a right to them");
+    if (!has_right) calls_.count("locks released without a right to them");
     acquire(session);
   });
 }
@@ -231,7 +233,7 @@ void AccessClients::release(Session session, const std::string& name, int64_t to
 
 void AccessClients::begin_liveness_phase() {
   is_load_stopped_ = true;
-  for (size_t node = 0; node < cluster_.size(); ++node) {
+  for (size_t node = 0; node < calls_.size(); ++node) {
     servers_awaiting_liveness_.insert(node);
     check_server_liveness(node);
   }
@@ -240,14 +242,14 @@ void AccessClients::begin_liveness_phase() {
 void AccessClients::check_server_liveness(size_t node) {
   const std::vector<Caller>& tokens = tokens_by_user_["root"];
   const Caller caller = tokens.empty() ? Caller() : tokens.back();
-  cluster_.call(node, requests_.put_on_lease(caller, 0), [this, node](const Answer& answer) {
-    if (answer.outcome == AccessOutcome::kAllowed) {
+  calls_.call(node, requests_.put_on_lease(caller, 0), [this, node](const Answer& answer) {
+    if (answer.outcome == AccessOutcome::kAllowed || !cluster_.is_voter(node)) {
       servers_awaiting_liveness_.erase(node);
       return;
     }
     const AccessRules::User* root = access_check_.rules().find("root");
     if (answer.outcome == AccessOutcome::kRefused && root != nullptr) log_in(node, "root", root->password);
-    cluster_.after(milliseconds(200), [this, node] { check_server_liveness(node); });
+    calls_.after(milliseconds(200), [this, node] { check_server_liveness(node); });
   });
 }
 

@@ -8,19 +8,19 @@
 #include <string>
 #include <vector>
 
-#include "sim/access/access_cluster.h"
+#include "sim/access/access_calls.h"
 #include "sim/access/access_operator.h"
 #include "sim/access/access_requests.h"
 
 namespace conclave::sim {
 
-class AccessClients {
+class AccessClients final : public Workload {
  public:
-  explicit AccessClients(AccessCluster& cluster);
-  void start();
+  AccessClients(World& world, NodeCluster& cluster, RunResult& result);
+  void start() override;
   // Stops the load. From now on root must be able to log in and to write through every server.
-  void begin_liveness_phase();
-  [[nodiscard]] std::string describe_pending_work() const;
+  void begin_liveness_phase() override;
+  [[nodiscard]] std::string describe_pending_work() const override;
 
  private:
   struct Session {
@@ -34,7 +34,7 @@ class AccessClients {
   [[nodiscard]] Caller draw_caller() { return draw_caller(draw_user(random_)); }
 
   void run_operator_action();
-  void transfer() { cluster_.transfer_leadership(); }
+  void transfer() { calls_.transfer_leadership(); }
   void renew_token();
   void log_in(size_t node, const std::string& name, const std::string& password);
   void send_key_request();
@@ -48,14 +48,14 @@ class AccessClients {
 
   void check_server_liveness(size_t node);
 
-  AccessCluster& cluster_;
+  NodeCluster& cluster_;
+  AccessCalls calls_;
   AccessCheck& access_check_;
   Random random_;
   AccessRequests requests_;
   AccessOperator operator_;
   std::map<std::string, std::vector<Caller>> tokens_by_user_;  // each user's tokens, oldest first
   std::map<std::string, std::string> last_passwords_;          // keyed by user name
-  int64_t last_lease_id_ = 0;                                  // the last id used for a lease or a session
   size_t pending_rule_change_count_ = 0;
   bool is_load_stopped_ = false;
   std::set<size_t> servers_awaiting_liveness_;

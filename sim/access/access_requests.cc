@@ -32,8 +32,9 @@ void set_write(AccessRequest& request, CommandKind kind, const google::protobuf:
 
 }  // namespace
 
+// They come after the keys of all other workloads, which a range without an end would otherwise delete.
 std::string draw_folder(Random& random) {
-  return {static_cast<char>('a' + random.below(4))};
+  return {static_cast<char>('w' + random.below(4))};
 }
 
 KeySpan span_of_folder(const std::string& folder) {
@@ -85,7 +86,7 @@ void AccessRequests::fill_randomly(AccessRequest& request, etcdserverpb::RangeRe
 void AccessRequests::fill_randomly(AccessRequest& request, etcdserverpb::PutRequest& put) {
   const KeySpan span = draw_keys(request, KeyAccess::kPut);
   put.set_key(span.key);
-  put.set_value(std::to_string(++value_counter_));
+  put.set_value(fmt::format("a{}", ++value_counter_));
   put.set_prev_kv(random_.chance(1, 3));
   if (put.prev_kv()) request.required_permissions.reads.push_back(span);
   if (leases_.empty() || random_.coin()) return;
@@ -195,7 +196,7 @@ AccessRequest AccessRequests::put_on_lease(const Caller& caller, int64_t lease) 
       .path = "/etcdserverpb.KV/Put", .caller = caller, .required_permissions = {.leases_written = {lease}}};
   etcdserverpb::PutRequest put;
   put.set_key(draw_keys(request, KeyAccess::kPut).key);
-  put.set_value(std::to_string(++value_counter_));
+  put.set_value(fmt::format("a{}", ++value_counter_));
   put.set_lease(lease);
   set_write(request, CommandKind::kPut, put);
   return request;

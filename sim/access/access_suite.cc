@@ -9,61 +9,26 @@
 namespace conclave::sim {
 namespace {
 
-NodeKnobs draw_access_knobs(const SwarmParameters& parameters) {
+RunResult run_access(RunContext& context) {
+  const bool is_fault_free = context.setting("calm", 0) != 0;
+  const SwarmParameters parameters = is_fault_free ? fault_free_parameters(context.seed, context.setting("nodes", 3))
+                                                   : draw_workload_parameters(context.seed);
   NodeKnobs knobs = draw_node_knobs(parameters);
-  knobs.is_spare.assign(parameters.nodes, false);
-  knobs.upgrade_at_boot = 1;
+  add_access_clients(knobs);
+  return run_workloads(context, parameters, knobs,
+                       is_fault_free ? std::nullopt : std::optional<size_t>(context.seed % parameters.nodes));
+}
+
+}  // namespace
+
+void add_access_clients(NodeKnobs& knobs) {
   // With the smallest queues, most calls would be rejected before they reach access control.
   knobs.replica.writes_pending_max = std::max<size_t>(knobs.replica.writes_pending_max, 32);
   knobs.replica.reads_pending_max = std::max<size_t>(knobs.replica.reads_pending_max, 32);
   knobs.replica.raft.uncommitted_bytes_max = std::max<size_t>(knobs.replica.raft.uncommitted_bytes_max, 8192);
   knobs.replica.snapshot_threshold_bytes = std::min<uint64_t>(knobs.replica.snapshot_threshold_bytes, 16'384);
-  return knobs;
+  knobs.workloads.push_back(workload<AccessClients>());
 }
-
-// Takes one server down for long enough that it may have to learn the rules from a snapshot. Every run does this once,
-// because the nemesis seldom causes such a long outage.
-void schedule_outage(World& world, Duration time) {
-  const size_t node = world.parameters().seed % world.size();
-  world.scheduler().schedule(world.now() + time / 2, [&world, node] {
-    if (world.is_running(node)) world.request_crash(node, CrashMode::kPowerLoss, std::chrono::seconds(4));
-  });
-}
-
-RunResult run_access(RunContext& context) {
-  const SwarmLimits limits{
-      .nodes_min = 3, .nodes_max = 5, .allowed = SwarmLimits::everything().allowed, .unbounded_damage_percent = 0};
-  const bool is_fault_free = context.setting("calm", 0) != 0;
-  const SwarmParameters parameters = is_fault_free ? fault_free_parameters(context.seed, context.setting("nodes", 3))
-                                                   : draw_swarm_parameters(context.seed, limits);
-  RunResult result;
-  result.parameters = describe(parameters);
-  NodeServer::set_verbose(context.verbose);
-  World world(parameters, *context.decisions);
-  AccessCluster cluster(world, draw_access_knobs(parameters), result);
-  AccessClients clients(cluster);
-  Nemesis nemesis(world);
-  cluster.install();
-  clients.start();
-  if (!is_fault_free) schedule_outage(world, context.time);
-  const RunPhases phases{
-      .safety_duration = context.time,
-      .liveness_timeout = std::chrono::seconds(300),
-      .violation = [&] { return cluster.check().violation(); },
-      .on_healed = [&](const std::vector<bool>&) { clients.begin_liveness_phase(); },
-      .has_converged = [&] { return clients.describe_pending_work().empty(); },
-      .describe_stall = [&] { return clients.describe_pending_work(); },
-      .choose_machines_to_heal = [&] { return std::vector<bool>(world.size(), true); },
-      .should_stop_early = [&] { return cluster.check().has_silent_loss(); },
-  };
-  run_two_phases(world, nemesis, phases, result);
-  result.time_under_load = std::min(result.simulated_time, context.time);
-  // Stop all servers, because their counters are collected when they stop.
-  for (size_t node = 0; node < world.size(); ++node) world.crash(node, CrashMode::kPowerLoss);
-  return result;
-}
-
-}  // namespace
 
 void add_access_suite() {
   Suite suite{.name = "access",

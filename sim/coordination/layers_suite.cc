@@ -11,8 +11,6 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-enum class WorkloadFocus : uint8_t { kAll, kLocks, kGroups, kPools, kQueues };
-
 // Runs session clients and a few key-value clients against full servers, with every kind of fault.
 RunResult run(RunContext& context, WorkloadFocus focus) {
   const bool is_fault_free = context.setting("calm", 0) != 0;
@@ -21,6 +19,22 @@ RunResult run(RunContext& context, WorkloadFocus focus) {
   NodeKnobs knobs = is_fault_free ? NodeKnobs() : draw_node_knobs(parameters);
   if (is_fault_free) knobs.is_spare.assign(parameters.nodes, false);
   Random random(parameters.knobs_seed ^ 0x7072696d);
+  add_session_clients(knobs, random, focus, is_fault_free);
+  return run_node_cluster(context, parameters, knobs, {.is_fault_free = is_fault_free});
+}
+
+template <WorkloadFocus kFocus>
+Suite make_suite(std::string name, std::string description) {
+  return {.name = std::move(name),
+          .description = std::move(description),
+          .run = [](RunContext& context) { return run(context, kFocus); },
+          .expected = SwarmLimits::everything().allowed,
+          .default_last_seed = 300};
+}
+
+}  // namespace
+
+void add_session_clients(NodeKnobs& knobs, Random& random, WorkloadFocus focus, bool is_fault_free) {
   knobs.clients = 4;
   knobs.replica.reads_pending_max = std::max<size_t>(knobs.replica.reads_pending_max, 64);
   // Many sessions expire in this suite, so raise the expiry rates, or dead sessions would block locks for minutes.
@@ -75,19 +89,7 @@ RunResult run(RunContext& context, WorkloadFocus focus) {
     knobs.namespace_per_thousand = 500;
     knobs.fair_window = {.bytes_min = 4096, .bytes_max = 16'384};
   }
-  return run_node_cluster(context, parameters, knobs, {.is_fault_free = is_fault_free});
 }
-
-template <WorkloadFocus kFocus>
-Suite make_suite(std::string name, std::string description) {
-  return {.name = std::move(name),
-          .description = std::move(description),
-          .run = [](RunContext& context) { return run(context, kFocus); },
-          .expected = SwarmLimits::everything().allowed,
-          .default_last_seed = 300};
-}
-
-}  // namespace
 
 void add_layers_suite() {
   Suite suite = make_suite<WorkloadFocus::kAll>("layers", "sessions, locks, elections, groups, pools and queues");

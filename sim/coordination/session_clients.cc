@@ -1,7 +1,9 @@
 #include "sim/coordination/session_clients.h"
 
 #include <algorithm>
+#include <array>
 
+#include "coordination/schedule/schedule_records.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "etcd/rpc.pb.h"
@@ -14,6 +16,14 @@ using std::chrono::seconds;
 
 constexpr Duration kMeanManualDeletionInterval = seconds(4);
 constexpr Duration kMeanOperatorInterval = seconds(1);
+
+// The cluster must delete all other keys by itself.
+bool is_users_key(const std::string& key) {
+  constexpr auto kPrefixes = std::to_array<std::string_view>(
+      {"queue", "pool", "result", "jobs", "greedy/", "flood/", "quiet/", "w/k", "x/k", "y/k", "z/k"});
+  return std::ranges::any_of(kPrefixes, [&](std::string_view prefix) { return key.starts_with(prefix); }) &&
+         !key.contains(coordination::kWorkerGroupSuffix);
+}
 
 }  // namespace
 
@@ -167,6 +177,8 @@ void SessionClients::reconnect_stranded_clients() {
   }
   if (!context_.in_liveness_phase || processes_.empty()) return;
   queue_operator_.lift_limits();
+  if (!context_.cluster.are_workloads_done()) return;
+  delete_schedules();
   if (are_all_sessions_over()) {
     delete_everything();
   } else {
@@ -178,6 +190,15 @@ bool SessionClients::are_all_sessions_over() const {
   return std::ranges::all_of(processes_, [](const auto& process) {
     return std::ranges::all_of(process->owners(), [](const auto& owner) { return owner->is_over(); });
   });
+}
+
+void SessionClients::delete_schedules() {
+  for (const std::string& key : idle_check_.keys()) {
+    if (!key.starts_with(coordination::kScheduleKeyPrefix)) continue;
+    v1::DeleteSchedule request;
+    request.set_name(key.substr(coordination::kScheduleKeyPrefix.size()));
+    context_.cluster.call(context_.cluster.pick_server(), "/conclave.v1.Schedules/Delete", request);
+  }
 }
 
 // Deletes the users' keys, the queues and the pools, in no particular order. It is repeated until they are gone.
@@ -193,8 +214,7 @@ void SessionClients::delete_everything() {
       v1::DeletePool request;
       request.set_name(key.substr(coordination::kPoolKeyPrefix.size()));
       cluster.call(cluster.pick_server(), "/conclave.v1.Pools/Delete", request);
-    } else if ((key.starts_with("queue") || key.starts_with("pool") || key.starts_with("result")) &&
-               !key.contains(coordination::kWorkerGroupSuffix)) {
+    } else if (is_users_key(key)) {
       prefixes.insert(key.substr(0, key.find('/')));
     }
   }
@@ -214,7 +234,7 @@ void SessionClients::delete_everything() {
     if (context_.random.chance(1, 4)) continue;
     etcdserverpb::DeleteRangeRequest request;
     request.set_key(prefix + '/');
-    request.set_range_end(prefix + '0');
+    request.set_range_end(prefix + "/~");
     cluster.call(cluster.pick_server(), "/etcdserverpb.KV/DeleteRange", request);
   }
 }

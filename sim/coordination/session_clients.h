@@ -50,6 +50,7 @@ class SessionClients {
   [[nodiscard]] std::optional<ServiceTime::Leader> sample_leader();
   [[nodiscard]] bool are_all_sessions_over() const;
   void close_if_idle();
+  void delete_schedules();
   void delete_everything();
   [[nodiscard]] std::string describe_pending_assignments() const;
 

@@ -122,6 +122,7 @@ class SimDisk final : public env::Disk {
   bool roll_back(const DiskImage& image);
   // Delays the completion of all calls until `until`.
   void hang_until(Instant until) { hung_until_ = until; }
+  [[nodiscard]] Instant hung_until() const { return hung_until_; }
   // Calls begun until `until` take `factor` times as long.
   void slow_until(Instant until, uint64_t factor);
   // Writes that would grow the disk beyond `bytes` fail with kNoSpace. Existing data is kept.

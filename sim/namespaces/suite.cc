@@ -9,10 +9,19 @@
 namespace conclave::sim {
 namespace {
 
-NodeKnobs draw_team_knobs(const SwarmParameters& parameters, bool is_fault_free) {
+RunResult run_namespaces(RunContext& context) {
+  // Fairness and rates have exact bounds only without faults.
+  const bool is_fault_free = context.seed % 3 == 0;
+  const SwarmParameters parameters =
+      is_fault_free ? fault_free_parameters(context.seed, 3) : draw_workload_parameters(context.seed);
   NodeKnobs knobs = is_fault_free ? NodeKnobs() : draw_node_knobs(parameters);
-  knobs.is_spare.assign(parameters.nodes, false);
-  knobs.upgrade_at_boot = 1;
+  add_teams(knobs, is_fault_free);
+  return run_workloads(context, parameters, knobs, is_fault_free ? std::nullopt : std::optional<size_t>(0));
+}
+
+}  // namespace
+
+void add_teams(NodeKnobs& knobs, bool is_fault_free) {
   knobs.fair_window = {.bytes_min = Teams::kWindowBytes, .bytes_max = Teams::kWindowBytes};
   // A burst would overflow this queue, if its writes did not take turns.
   knobs.replica.writes_pending_max = 64;
@@ -23,49 +32,10 @@ NodeKnobs draw_team_knobs(const SwarmParameters& parameters, bool is_fault_free)
   // up.
   knobs.storage.chunk_bytes = std::max<size_t>(knobs.storage.chunk_bytes, 4096);
   knobs.storage.segment_bytes = std::min<uint64_t>(knobs.storage.segment_bytes, uint64_t{1} << 20);
-  return knobs;
+  // A full cluster refuses the quiet team too.
+  knobs.fills_quota = false;
+  knobs.workloads.push_back(workload<Teams>(is_fault_free));
 }
-
-RunResult run_namespaces(RunContext& context) {
-  // Fairness and rates have exact bounds only without faults.
-  const bool is_fault_free = context.seed % 3 == 0;
-  const SwarmLimits limits{
-      .nodes_min = 3, .nodes_max = 5, .allowed = SwarmLimits::everything().allowed, .unbounded_damage_percent = 0};
-  const SwarmParameters parameters =
-      is_fault_free ? fault_free_parameters(context.seed, 3) : draw_swarm_parameters(context.seed, limits);
-  RunResult result;
-  result.parameters = describe(parameters);
-  NodeServer::set_verbose(context.verbose);
-  World world(parameters, *context.decisions);
-  NodeCluster cluster(world, draw_team_knobs(parameters, is_fault_free), false, result);
-  Teams teams(world, cluster, is_fault_free, result);
-  Nemesis nemesis(world);
-  cluster.install();
-  teams.start();
-  if (!is_fault_free) {
-    // The nemesis seldom keeps a server away for so long that it needs a snapshot.
-    world.scheduler().schedule(world.now() + context.time / 2, [&world] {
-      if (world.is_running(0)) world.request_crash(0, CrashMode::kPowerLoss, std::chrono::seconds(4));
-    });
-  }
-  const RunPhases phases{
-      .safety_duration = context.time,
-      .liveness_timeout = std::chrono::seconds(300),
-      .violation = [&] { return cluster.check().violation(); },
-      .on_healed = [&](const std::vector<bool>&) { teams.begin_liveness_phase(); },
-      .has_converged = [&] { return teams.describe_pending_work().empty(); },
-      .describe_stall = [&] { return teams.describe_pending_work(); },
-      .choose_machines_to_heal = [&] { return std::vector<bool>(world.size(), true); },
-      .should_stop_early = [&] { return cluster.check().has_silent_loss(); },
-  };
-  run_two_phases(world, nemesis, phases, result);
-  result.time_under_load = std::min(result.simulated_time, context.time);
-  cluster.count(result);
-  result.counts["scheduled runs"] += teams.scheduled_runs();
-  return result;
-}
-
-}  // namespace
 
 void add_namespaces_suite() {
   Suite suite{

@@ -63,6 +63,7 @@ Teams::Teams(World& world, NodeCluster& cluster, bool is_fault_free, RunResult& 
       flood_writes_done_(world.size()) {}
 
 void Teams::after(Duration mean, Callback callback) {
+  if (cluster_.are_workloads_done()) return;
   world_.scheduler().schedule(world_.now() + random_.exponential(mean), std::move(callback));
 }
 
@@ -276,6 +277,7 @@ void Teams::check_not_starved(size_t node, uint64_t floods_before) {
 }
 
 void Teams::run_quiet() {
+  std::erase_if(servers_awaiting_liveness_, [this](size_t each) { return !cluster_.is_voter(each); });
   const size_t node = servers_awaiting_liveness_.empty() ? cluster_.pick_server() : *servers_awaiting_liveness_.begin();
   const Done done = [this, node](const Answer& answer) {
     if (answer.status.ok()) servers_awaiting_liveness_.erase(node);
@@ -297,6 +299,11 @@ void Teams::run_quiet() {
 
 void Teams::begin_liveness_phase() {
   for (size_t node = 0; node < world_.size(); ++node) servers_awaiting_liveness_.insert(node);
+}
+
+std::string Teams::check_at_end() {
+  result_.counts["scheduled runs"] += limits_check_.scheduled_runs();
+  return {};
 }
 
 std::string Teams::describe_pending_work() const {

@@ -18,18 +18,18 @@
 
 namespace conclave::sim {
 
-class Teams {
+class Teams final : public Workload {
  public:
   // The window that the servers' namespaces must share.
   static constexpr size_t kWindowBytes = 4096;
 
   Teams(World& world, NodeCluster& cluster, bool is_fault_free, RunResult& result);
   // Sets up the namespaces and users, and then starts the load.
-  void start() { set_up(0); }
+  void start() override { set_up(0); }
   // From now on the quiet team must complete a write through every server, while the other teams go on.
-  void begin_liveness_phase();
-  [[nodiscard]] std::string describe_pending_work() const;
-  [[nodiscard]] uint64_t scheduled_runs() const { return limits_check_.scheduled_runs(); }
+  void begin_liveness_phase() override;
+  [[nodiscard]] std::string describe_pending_work() const override;
+  [[nodiscard]] std::string check_at_end() override;
 
  private:
   struct Answer {

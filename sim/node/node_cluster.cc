@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "access/tokens.h"
 #include "base/assert.h"
 #include "base/reasons.h"
 #include "conclave/v1/cluster.pb.h"
@@ -65,8 +66,8 @@ std::optional<NodeResponse> response_of(const net::GrpcStatus& status) {
   if (status.reason == reason::kUnhealthy) return NodeResponse{.outcome = NodeOutcome::kRefused, .error = kUnhealthy};
   if (!status.reason.empty()) return NodeResponse{.reason = status.reason};
   if (status.message == keyspace::error_text(kTimeout)) return NodeResponse{.error = kTimeout};
-  for (const auto error :
-       {kNoLeader, kTooManyRequests, kRequestTooLarge, kDiskFull, kLeaderChanged, kLearnerUnsupported, kNoSpace}) {
+  for (const auto error : {kNoLeader, kTooManyRequests, kRequestTooLarge, kDiskFull, kLeaderChanged,
+                           kLearnerUnsupported, kNoSpace, kAuthOldRevision}) {
     if (status.message == keyspace::error_text(error))
       return NodeResponse{.outcome = NodeOutcome::kRefused, .error = error};
   }
@@ -174,6 +175,7 @@ NodeCluster::NodeCluster(World& world, const NodeKnobs& knobs, bool is_fault_fre
       session_clients_(world, *this, check_, lock_clients_.check(), knobs_, result) {
   world_.set_host(this);
   for (size_t node = 0; node < machines_.size(); ++node) node_ids_.push_back(member_id_of(node));
+  for (const WorkloadFactory& make : knobs_.workloads) workloads_.push_back(make(world, *this, result));
 }
 
 NodeCluster::~NodeCluster() {
@@ -253,6 +255,49 @@ bool NodeCluster::is_caught_up(size_t node) {
   NodeServer* server = machines_[node].server.get();
   const node::Replica* replica = server == nullptr ? nullptr : server->replica();
   return replica != nullptr && is_member(node) && replica->applied() >= machines_[leads].server->replica()->applied();
+}
+
+// --- Workloads
+
+void NodeCluster::start_workloads() {
+  for (const auto& each : workloads_) each->start();
+}
+
+void NodeCluster::begin_liveness_phase_of_workloads() {
+  for (const auto& each : workloads_) each->begin_liveness_phase();
+}
+
+std::string NodeCluster::describe_pending_workload() const {
+  for (const auto& each : workloads_) {
+    if (std::string why = each->describe_pending_work(); !why.empty()) return why;
+  }
+  return {};
+}
+
+bool NodeCluster::is_voter(size_t node) {
+  const size_t leads = leader();
+  if (leads == SIZE_MAX) return true;
+  const Member* const member = server(leads)->replica()->raft().membership().find(node_ids_[node]);
+  return member != nullptr && member->role == MemberRole::kVoter;
+}
+
+size_t NodeCluster::fewest_voters() {
+  size_t fewest = machines_.size();
+  for (size_t node = 0; node < machines_.size(); ++node) {
+    if (service(node) == nullptr) continue;
+    const auto voters =
+        std::ranges::count(server(node)->replica()->raft().membership().members(), MemberRole::kVoter, &Member::role);
+    if (voters > 0) fewest = std::min(fewest, static_cast<size_t>(voters));
+  }
+  return fewest;
+}
+
+std::string NodeCluster::check_history() {
+  if (std::string wrong = check_.check_operations(operations_); !wrong.empty()) return wrong;
+  for (const auto& each : workloads_) {
+    if (std::string wrong = each->check_at_end(); !wrong.empty()) return wrong;
+  }
+  return {};
 }
 
 // --- Calls.
@@ -425,6 +470,7 @@ void NodeCluster::start_clients() {
   check_lease_expiry();
   run_admin_action();
   if (knobs_.rolling_upgrade_after > Duration()) schedule_rolling_upgrade();
+  start_workloads();
 }
 
 void NodeCluster::schedule_rolling_upgrade() {
@@ -791,11 +837,13 @@ void NodeCluster::begin_liveness_phase(const std::vector<bool>& core) {
   for (const auto& watcher : watchers_) watcher->switch_server();
   lock_clients_.begin_liveness_phase();
   session_clients_.begin_liveness_phase();
+  begin_liveness_phase_of_workloads();
   reconnect_stranded_clients();
 }
 
 // Moves clients away from removed or unhealed servers, which may never receive updates again.
 void NodeCluster::reconnect_stranded_clients() {
+  are_workloads_done_ = are_workloads_done_ || describe_pending_workload().empty();
   for (const auto& watcher : watchers_) {
     if (!is_member(watcher->server()) || !healed_machines_[watcher->server()]) watcher->switch_server();
   }
@@ -854,6 +902,7 @@ Duration NodeCluster::catch_up_time() {
 }
 
 std::string NodeCluster::why_not_converged() {
+  if (std::string why = describe_pending_workload(); !are_workloads_done_ && !why.empty()) return why;
   for (size_t i = 0; i < clients_.size(); ++i) {
     if (clients_[i].operations_since_heal < kLivenessOperations || clients_[i].operation != SIZE_MAX) {
       return fmt::format("client {} has {} answers", i, clients_[i].operations_since_heal);
@@ -868,7 +917,11 @@ std::string NodeCluster::why_not_converged() {
   const Membership& membership = leading.raft().membership();
   if (membership.is_joint()) return "a change of membership is in progress";
   if (leading.applied() != leading.raft().status().last.index) return first.describe();
-  if (!leading.keyspace().leases(LeaseId(INT64_MIN), 1).empty()) return first.describe() + ": a lease has not ended";
+  for (const keyspace::LeaseInfo& lease : leading.keyspace().leases(LeaseId(INT64_MIN), kLeasesCheckedMax)) {
+    // The key that signs tokens lasts for days.
+    if (leading.keyspace().system_record(access::public_key_record_key(lease.id)) == nullptr)
+      return first.describe() + ": a lease has not ended";
+  }
   // A leader outside the healed machines can keep its quorum without reaching all of them. In that case only a
   // quorum must catch up.
   const bool inside = healed_machines_.empty() || healed_machines_[leads];

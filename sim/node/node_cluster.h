@@ -59,7 +59,20 @@ class NodeCluster final : public Host {
 
   // Initializes every disk durably and starts every machine. This advances simulated time.
   void install();
+  // Starts the workloads too.
   void start_clients();
+
+  // --- The workloads of the knobs
+  void start_workloads();
+  void begin_liveness_phase_of_workloads();
+  [[nodiscard]] std::string describe_pending_workload() const;
+  // From then on they must begin no call, so that the cluster can be seen to come to rest.
+  [[nodiscard]] bool are_workloads_done() const { return are_workloads_done_; }
+  [[nodiscard]] bool has_own_clients() const { return !clients_.empty(); }
+  // Returns true if there is no leader to say otherwise.
+  [[nodiscard]] bool is_voter(size_t node);
+  // Returns the smallest number of voters that a running server believes in.
+  [[nodiscard]] size_t fewest_voters();
 
   // --- Host.
   void on_start(size_t node) override;
@@ -76,7 +89,7 @@ class NodeCluster final : public Host {
   // Estimates the time needed to send a full snapshot and the missing log entries to a lagging server.
   [[nodiscard]] Duration catch_up_time();
   [[nodiscard]] std::string why_not_converged();
-  [[nodiscard]] std::string check_history() const { return check_.check_operations(operations_); }
+  [[nodiscard]] std::string check_history();
   // Adds the counters of all running and stopped servers to `result`.
   void count(RunResult& result);
 
@@ -189,6 +202,8 @@ class NodeCluster final : public Host {
   std::vector<NodeOperation> operations_;
   LockClients lock_clients_;
   SessionClients session_clients_;
+  std::vector<std::unique_ptr<Workload>> workloads_;
+  bool are_workloads_done_ = false;
   std::vector<bool> healed_machines_;  // the healed machines; empty before the liveness phase
   // No new membership change starts before this time, because an unanswered one may still take effect.
   Instant next_membership_change_at_{};

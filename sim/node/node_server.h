@@ -12,6 +12,7 @@
 #include "node/replica.h"
 #include "node/storage/storage.h"
 #include "sim/node/node_check.h"
+#include "sim/node/workload.h"
 #include "sim/world/world.h"
 
 namespace conclave::sim {
@@ -81,7 +82,9 @@ struct NodeKnobs {
   Duration rolling_upgrade_after{};
   std::vector<std::string> zones;  // by machine, or empty
   std::vector<bool> is_spare;      // machines outside the first configuration
+  std::vector<WorkloadFactory> workloads;
 };
+using ChangeKnobs = std::function<void(NodeKnobs&)>;
 
 class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost {
  public:

@@ -113,7 +113,7 @@ RunResult run_node_cluster(RunContext& context, const SwarmParameters& parameter
   cluster.start_clients();
   RunPhases phases = make_phases(cluster, parameters, context.time,
                                  std::max<Duration>(seconds(60), 30 * knobs.replica.raft.election_timeout));
-  phases.extra_liveness_time = [&] { return cluster.catch_up_time(); };
+  phases.extra_liveness_time = [&] { return cluster.catch_up_time() + options.extra_liveness_time; };
   if (options.heals_all_nodes) {
     phases.choose_machines_to_heal = [&] { return std::vector<bool>(cluster.choose_machines_to_heal().size(), true); };
   }
@@ -124,11 +124,47 @@ RunResult run_node_cluster(RunContext& context, const SwarmParameters& parameter
     count_silent_loss(parameters, result);
   } else {
     finish_run(cluster, world, context, result);
-    if (options.check_at_end && result.verdict == Verdict::kOk) {
-      result.message = options.check_at_end(world, cluster, result);
-      if (!result.message.empty()) result.verdict = Verdict::kSafety;
-    }
   }
+  return result;
+}
+
+SwarmParameters draw_workload_parameters(uint64_t seed) {
+  return draw_swarm_parameters(
+      seed,
+      {.nodes_min = 3, .nodes_max = 5, .allowed = SwarmLimits::everything().allowed, .unbounded_damage_percent = 0});
+}
+
+RunResult run_workloads(RunContext& context, const SwarmParameters& parameters, NodeKnobs knobs,
+                        std::optional<size_t> outage_of) {
+  knobs.is_spare.assign(parameters.nodes, false);
+  knobs.upgrade_at_boot = 1;
+  RunResult result;
+  result.parameters = describe(parameters);
+  NodeServer::set_verbose(context.verbose);
+  World world(parameters, *context.decisions);
+  NodeCluster cluster(world, knobs, false, result);
+  Nemesis nemesis(world);
+  cluster.install();
+  cluster.start_workloads();
+  if (outage_of) {
+    world.scheduler().schedule(world.now() + context.time / 2, [&world, node = *outage_of] {
+      if (world.is_running(node)) world.request_crash(node, CrashMode::kPowerLoss, seconds(4));
+    });
+  }
+  const RunPhases phases{
+      .safety_duration = context.time,
+      .liveness_timeout = kWorkloadLivenessTimeout,
+      .violation = [&] { return cluster.check().violation(); },
+      .on_healed = [&](const std::vector<bool>&) { cluster.begin_liveness_phase_of_workloads(); },
+      .has_converged = [&] { return cluster.describe_pending_workload().empty(); },
+      .describe_stall = [&] { return cluster.describe_pending_workload(); },
+      .choose_machines_to_heal = [&] { return std::vector<bool>(world.size(), true); },
+      .should_stop_early = [&] { return cluster.check().has_silent_loss(); },
+  };
+  run_two_phases(world, nemesis, phases, result);
+  result.time_under_load = std::min(result.simulated_time, context.time);
+  cluster.count(result);
+  if (!cluster.check().has_silent_loss()) finish_run(cluster, world, context, result);
   return result;
 }
 

@@ -31,10 +31,15 @@ struct Credentials {
   bool is_local = false;            // the call comes through the local socket
 };
 
+// Clients that do not test access control are root, because another workload may switch it on.
+[[nodiscard]] inline Credentials root_credentials() {
+  return {.certificate = "root"};
+}
+
 // A simulated RPC. Its callbacks run as separate scheduler events, never from inside the server. Each may be empty.
 struct ServiceCall {
   std::string path;
-  Credentials credentials;
+  Credentials credentials = root_credentials();
   std::string address;
   // `applied` is how far the server had applied the log when it sent the message.
   std::function<void(const std::string& message, LogIndex applied)> on_message;

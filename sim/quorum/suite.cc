@@ -26,25 +26,27 @@ constexpr Duration kPackageUpdateTime = 70s;
 
 class QuorumScenario {
  public:
-  QuorumScenario(RunContext& context, RunResult& result)
+  QuorumScenario(RunContext& context, const ChangeKnobs& change, RunResult& result)
       : context_(context),
         result_(result),
         random_(context.seed),
         next_new_machine_(3 + random_.below(3)),
-        knobs_(knobs_for(next_new_machine_)),
+        knobs_(knobs_for(next_new_machine_, change)),
         world_(fault_free_parameters(context.seed, knobs_.is_spare.size()), *context.decisions),
         cluster_(world_, knobs_, false, result) {}
 
   void run() {
     const Instant begun = world_.now();
-    const bool is_busy = random_.coin();
+    const bool is_busy = random_.coin() || !knobs_.workloads.empty();
     result_.parameters = fmt::format("voters={} busy={}", next_new_machine_, is_busy);
     NodeServer::set_verbose(context_.verbose);
     cluster_.install();
     if (is_busy) cluster_.start_clients();
     world_.run_for(5s);
     require_write();
-    for (int round = 0; round < kOperatorRounds && cluster_.check().violation().empty(); ++round) run_round();
+    // A round can last for minutes, which take long to simulate beside workloads.
+    const int rounds = knobs_.workloads.empty() ? kOperatorRounds : 1;
+    for (int round = 0; round < rounds && cluster_.check().violation().empty(); ++round) run_round();
     result_.message = cluster_.check().violation();
     if (result_.message.empty()) result_.message = cluster_.check_history();
     if (!result_.message.empty()) result_.verdict = Verdict::kSafety;
@@ -54,7 +56,7 @@ class QuorumScenario {
   }
 
  private:
-  static NodeKnobs knobs_for(size_t voters) {
+  static NodeKnobs knobs_for(size_t voters, const ChangeKnobs& change) {
     NodeKnobs knobs;
     knobs.is_spare.assign(voters, false);
     knobs.is_spare.resize(voters + kNewMachines, true);
@@ -64,6 +66,7 @@ class QuorumScenario {
     knobs.clients = 2;
     knobs.lock_clients = knobs.lease_clients = knobs.watchers = 0;
     knobs.mean_think_time = 300ms;
+    if (change) change(knobs);
     return knobs;
   }
 
@@ -206,18 +209,18 @@ class QuorumScenario {
   std::string story_;
 };
 
-RunResult run_quorum(RunContext& context) {
+}  // namespace
+
+RunResult run_quorum_scenario(RunContext& context, const ChangeKnobs& change) {
   RunResult result;
-  QuorumScenario(context, result).run();
+  QuorumScenario(context, change, result).run();
   return result;
 }
-
-}  // namespace
 
 void add_quorum_suite() {
   add_suite({.name = "quorum",
              .description = "an operator removes, replaces and reboots servers beside hanging disks",
-             .run = &run_quorum,
+             .run = [](RunContext& context) { return run_quorum_scenario(context, {}); },
              .expected_counts = {"changes refused", "faulty voters taken out", "hanging disks", "permits granted",
                                  "permits refused", "short pauses", "voters removed", "voters replaced"}});
 }

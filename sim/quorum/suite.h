@@ -3,8 +3,13 @@
 // what the cluster allowed, a write must succeed.
 #pragma once
 
+#include "sim/node/node_server.h"
+
 namespace conclave::sim {
 
 void add_quorum_suite();
+
+// `change` may be null.
+[[nodiscard]] RunResult run_quorum_scenario(RunContext& context, const ChangeKnobs& change);
 
 }  // namespace conclave::sim

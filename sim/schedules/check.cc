@@ -31,13 +31,14 @@ int64_t instant_in_task_name(const std::string& text) {
          int64_t{60} * number(14, 2) + number(17, 2);
 }
 
-SchedulesCheck::SchedulesCheck(World& world, NodeCheck& check, bool is_fault_free, RunResult& result)
+SchedulesCheck::SchedulesCheck(World& world, NodeCluster& cluster, bool is_fault_free, RunResult& result)
     : world_(world),
-      check_(check),
+      cluster_(cluster),
+      check_(cluster.check()),
       is_fault_free_(is_fault_free),
       result_(result),
       highest_wall_seconds_(world.size()) {
-  check.add_observer(*this);
+  check_.add_observer(*this);
 }
 
 void SchedulesCheck::read_clocks() {
@@ -58,6 +59,7 @@ void SchedulesCheck::on_command(const NodeCheck::AppliedCommand& command) {
   for (const NodeCheck::RecordChange& record : command.records) {
     if (!record.key.starts_with(coordination::kScheduleRecordPrefix)) continue;
     const std::string name = record.key.substr(coordination::kScheduleRecordPrefix.size());
+    if (!is_operators_schedule(name)) continue;
     Schedule& schedule = schedules_[name];
     if (!record.is_put) {
       schedule = {.runs = schedule.runs};
@@ -114,7 +116,7 @@ void SchedulesCheck::check_run(const std::string& name, int64_t instant, Schedul
   if (schedule.definition.is_paused) report("while it was paused");
   read_clocks();
   const auto has_come_near = [instant](int64_t highest) { return highest + kEarlySecondsMax >= instant; };
-  if (2 * static_cast<size_t>(std::ranges::count_if(highest_wall_seconds_, has_come_near)) <= world_.size())
+  if (2 * static_cast<size_t>(std::ranges::count_if(highest_wall_seconds_, has_come_near)) <= cluster_.fewest_voters())
     report("before a majority of the clocks had come near it");
   schedule.last_fired = instant;
   ++schedule.runs;
@@ -142,7 +144,8 @@ void SchedulesCheck::check_accounts(const std::string& name, const Schedule& sch
     skipped += count;
     const std::string why = v1::SkippedRuns::Cause_Name(static_cast<coordination::SkipCause>(cause));
     ++result_.counts["skips: " + why];
-    if (is_fault_free_ && cause != v1::SkippedRuns::OVERLAP)
+    const bool may_predate_access_control = cause == v1::SkippedRuns::NO_PERMISSION && cluster_.has_own_clients();
+    if (is_fault_free_ && cause != v1::SkippedRuns::OVERLAP && !may_predate_access_control)
       check_.report_violation(fmt::format("the schedule {} skipped a run as {} without any fault", name, why));
   }
   if (after.runs - before.runs != schedule.runs_in_command)

@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "coordination/schedule/schedule_records.h"
-#include "sim/node/node_check.h"
+#include "sim/node/node_cluster.h"
 #include "sim/run/runner.h"
 #include "sim/world/world.h"
 
@@ -36,9 +36,14 @@ inline constexpr std::string_view kDisputedZone = "Etc/GMT-1";
 // `text` begins like 2026-01-01T00:00:07Z.
 [[nodiscard]] int64_t instant_in_task_name(const std::string& text);
 
+// The teams have schedules too, below their prefixes.
+[[nodiscard]] inline bool is_operators_schedule(std::string_view name) {
+  return !name.contains('/');
+}
+
 class SchedulesCheck final : public NodeCheck::Observer {
  public:
-  SchedulesCheck(World& world, NodeCheck& check, bool is_fault_free, RunResult& result);
+  SchedulesCheck(World& world, NodeCluster& cluster, bool is_fault_free, RunResult& result);
 
   // Call this before a wall clock is set back, and often in between, because the nemesis sets clocks too.
   void read_clocks();
@@ -64,6 +69,7 @@ class SchedulesCheck final : public NodeCheck::Observer {
   void check_accounts(const std::string& name, const Schedule& schedule, const coordination::ScheduleProgress& after);
 
   World& world_;
+  NodeCluster& cluster_;
   NodeCheck& check_;
   const bool is_fault_free_;
   RunResult& result_;

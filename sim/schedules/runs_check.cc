@@ -67,6 +67,7 @@ void RunsCheck::on_command_end() {
 }
 
 void RunsCheck::on_definition(const std::string& name, const NodeCheck::Event& event) {
+  if (!is_operators_schedule(name)) return;
   if (!event.is_put) {
     schedules_.erase(name);
     return expect_record(name, "deleted");
@@ -82,6 +83,7 @@ void RunsCheck::on_definition(const std::string& name, const NodeCheck::Event& e
 }
 
 void RunsCheck::on_progress(const std::string& name, const std::string& value) {
+  if (!is_operators_schedule(name)) return;
   Schedule& schedule = schedules_[name];
   const coordination::ScheduleProgress before = schedule.progress;
   ASSERT(decode(value, schedule.progress));
@@ -175,7 +177,7 @@ void RunsCheck::expect_record(const std::string& name, const std::string& what) 
 std::string RunsCheck::compare_with(const TimelineCheck::Answer& timeline) const {
   auto missing = records_;
   for (const v1::TimelineRecord& record : timeline.records) {
-    if (record.kind() != "schedule") continue;
+    if (record.kind() != "schedule" || !is_operators_schedule(record.name())) continue;
     if (missing.erase({record.index(), record.name() + ": " + gist_of(record)}) == 0)
       return "the timeline has invented or repeated " + record.ShortDebugString();
     ++result_.counts["records of schedules checked"];

@@ -23,7 +23,7 @@ constexpr size_t kScheduleCount = 6;
 constexpr size_t kShortPeriodCount = 3;
 
 // Changes the schedules, finishes and retries their tasks, and sets the wall clocks.
-class ScheduleOperator {
+class ScheduleOperator final : public Workload {
  public:
   ScheduleOperator(World& world, NodeCluster& cluster, bool is_fault_free, RunResult& result)
       : world_(world),
@@ -31,10 +31,11 @@ class ScheduleOperator {
         is_fault_free_(is_fault_free),
         result_(result),
         random_(world.decisions().generator("schedules.operator")),
-        check_(world, cluster.check(), is_fault_free, result),
+        check_(world, cluster, is_fault_free, result),
+        runs_(world, cluster.check(), is_fault_free, result),
         worker_(world, cluster) {}
 
-  void start() {
+  void start() override {
     repeat(milliseconds(150), &ScheduleOperator::change_a_schedule);
     repeat(seconds(4), &ScheduleOperator::finish_tasks);
     repeat(seconds(1), &ScheduleOperator::send_worker);
@@ -43,22 +44,31 @@ class ScheduleOperator {
     watch_clocks();
   }
 
-  // All clocks become right but the leader's, so it has to hand over.
-  void begin_liveness_phase() {
+  // All clocks become right but the leader's, so it has to hand over. Two voters could not outvote it.
+  void begin_liveness_phase() override {
     is_healed_ = true;
     check_.read_clocks();
     agree_on(NodeClock(world_.scheduler(), {}, 0).wall_milliseconds());
-    if (const size_t leader = cluster_.leader(); leader != SIZE_MAX && !is_fault_free_)
+    if (const size_t leader = cluster_.leader(); leader != SIZE_MAX && !is_fault_free_ && cluster_.fewest_voters() >= 3)
       world_.machine(leader).clock.jump_wall_clock(std::chrono::hours(random_.coin() ? 1 : -1));
     for (size_t i = 0; i < kScheduleCount; ++i) runs_when_healed_.at(i) = check_.runs_of(name_of(i));
   }
 
   // A run that was decided before the healing may be committed after it, so two are needed.
-  [[nodiscard]] std::string describe_pending_work() const {
+  [[nodiscard]] std::string describe_pending_work() const override {
     for (size_t i = 0; i < kScheduleCount; ++i) {
       if (check_.runs_of(name_of(i)) < runs_when_healed_.at(i) + 2) return name_of(i) + " does not fire";
     }
     return {};
+  }
+
+  [[nodiscard]] std::string check_at_end() override {
+    for (size_t node = 0; node < world_.size(); ++node) {
+      const auto timeline = cluster_.service(node) == nullptr ? std::nullopt : read_timeline(world_, cluster_, node);
+      if (const std::string wrong = timeline ? runs_.compare_with(*timeline) : ""; !wrong.empty())
+        return fmt::format("server {}: {}", node + 1, wrong);
+    }
+    return cluster_.check().violation();
   }
 
  private:
@@ -66,6 +76,7 @@ class ScheduleOperator {
 
   void repeat(Duration mean, void (ScheduleOperator::*step)()) {
     world_.scheduler().schedule(world_.now() + random_.exponential(mean), [this, mean, step] {
+      if (cluster_.are_workloads_done()) return;
       (this->*step)();
       repeat(mean, step);
     });
@@ -99,6 +110,8 @@ class ScheduleOperator {
     v1::UpdateSchedule request;
     request.set_name(name_of(number));
     request.set_reset(resets);
+    // Access control may have been switched on since the schedule was created.
+    request.set_take_over(is_healed_ && cluster_.has_own_clients());
     if (paused) request.mutable_settings()->set_paused(*paused);
     if (!paused && !resets) request.mutable_settings()->set_value("=" + cluster_.next_value());
     call("/conclave.v1.Schedules/Update", request);
@@ -163,15 +176,25 @@ class ScheduleOperator {
   RunResult& result_;
   Random random_;
   SchedulesCheck check_;
+  RunsCheck runs_;
   VisitingWorker worker_;
   bool is_healed_ = false;
   std::array<uint64_t, kScheduleCount> runs_when_healed_{};
 };
 
-NodeKnobs draw_schedule_knobs(const SwarmParameters& parameters, bool is_fault_free) {
+RunResult run_schedules(RunContext& context) {
+  // Only without faults may no run be missed.
+  const bool is_fault_free = context.seed % 8 == 0;
+  const SwarmParameters parameters =
+      is_fault_free ? fault_free_parameters(context.seed, 3) : draw_workload_parameters(context.seed);
   NodeKnobs knobs = is_fault_free ? NodeKnobs() : draw_node_knobs(parameters);
-  knobs.is_spare.assign(parameters.nodes, false);
-  knobs.upgrade_at_boot = 1;
+  add_schedules(knobs, is_fault_free);
+  return run_workloads(context, parameters, knobs);
+}
+
+}  // namespace
+
+void add_schedules(NodeKnobs& knobs, bool is_fault_free) {
   knobs.timeline_bytes = 16 << 20;
   knobs.timeline_pending_bytes = 1 << 20;
   if (!is_fault_free) {
@@ -181,56 +204,8 @@ NodeKnobs draw_schedule_knobs(const SwarmParameters& parameters, bool is_fault_f
   knobs.replica.raft.uncommitted_bytes_max = std::max<size_t>(knobs.replica.raft.uncommitted_bytes_max, 8192);
   knobs.replica.snapshot_threshold_bytes = 4096;
   knobs.storage.segment_bytes = std::min<uint64_t>(knobs.storage.segment_bytes, uint64_t{1} << 20);
-  return knobs;
+  knobs.workloads.push_back(workload<ScheduleOperator>(is_fault_free));
 }
-
-std::string check_timelines(World& world, NodeCluster& cluster, const RunsCheck& runs) {
-  for (size_t node = 0; node < world.size(); ++node) {
-    const auto timeline = cluster.service(node) == nullptr ? std::nullopt : read_timeline(world, cluster, node);
-    if (const std::string wrong = timeline ? runs.compare_with(*timeline) : ""; !wrong.empty())
-      return fmt::format("server {}: {}", node + 1, wrong);
-  }
-  return cluster.check().violation();
-}
-
-RunResult run_schedules(RunContext& context) {
-  // Only without faults may no run be missed.
-  const bool is_fault_free = context.seed % 8 == 0;
-  const SwarmLimits limits{
-      .nodes_min = 3, .nodes_max = 5, .allowed = SwarmLimits::everything().allowed, .unbounded_damage_percent = 0};
-  const SwarmParameters parameters =
-      is_fault_free ? fault_free_parameters(context.seed, 3) : draw_swarm_parameters(context.seed, limits);
-  RunResult result;
-  result.parameters = describe(parameters);
-  NodeServer::set_verbose(context.verbose);
-  World world(parameters, *context.decisions);
-  NodeCluster cluster(world, draw_schedule_knobs(parameters, is_fault_free), false, result);
-  ScheduleOperator schedules(world, cluster, is_fault_free, result);
-  RunsCheck runs(world, cluster.check(), is_fault_free, result);
-  Nemesis nemesis(world);
-  cluster.install();
-  schedules.start();
-  const RunPhases phases{
-      .safety_duration = context.time,
-      .liveness_timeout = seconds(300),
-      .violation = [&] { return cluster.check().violation(); },
-      .on_healed = [&](const std::vector<bool>&) { schedules.begin_liveness_phase(); },
-      .has_converged = [&] { return schedules.describe_pending_work().empty(); },
-      .describe_stall = [&] { return schedules.describe_pending_work(); },
-      .choose_machines_to_heal = [&] { return std::vector<bool>(world.size(), true); },
-      .should_stop_early = [&] { return cluster.check().has_silent_loss(); },
-  };
-  run_two_phases(world, nemesis, phases, result);
-  result.time_under_load = std::min(result.simulated_time, context.time);
-  cluster.count(result);
-  if (result.verdict == Verdict::kOk && !cluster.check().has_silent_loss()) {
-    result.message = check_timelines(world, cluster, runs);
-    if (!result.message.empty()) result.verdict = Verdict::kSafety;
-  }
-  return result;
-}
-
-}  // namespace
 
 void add_schedules_suite() {
   Suite suite{.name = "schedules",

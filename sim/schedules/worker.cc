@@ -8,7 +8,7 @@ namespace conclave::sim {
 
 void VisitingWorker::visit() {
   v1::OpenSession open;
-  open.set_session(++last_session_);
+  open.set_session(cluster_.next_lease().value());
   open.set_secret(std::string(16, 's'));
   open.set_ttl_ms(4000);
   v1::SessionIdentity identity;

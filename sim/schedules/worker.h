@@ -23,7 +23,6 @@ class VisitingWorker {
   World& world_;
   NodeCluster& cluster_;
   Random random_;
-  int64_t last_session_ = 0;
 };
 
 }  // namespace conclave::sim

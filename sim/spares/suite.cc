@@ -32,7 +32,7 @@ constexpr Duration kFullStrengthTimeMax = 6min;
 // except that the last spare shares that of the first voter.
 class SparesScenario {
  public:
-  SparesScenario(RunContext& context, RunResult& result)
+  SparesScenario(RunContext& context, const ChangeKnobs& change, RunResult& result)
       : context_(context),
         result_(result),
         random_(context.seed),
@@ -40,7 +40,7 @@ class SparesScenario {
         spares_(2 + random_.below(2)),
         machines_(voters_ + spares_ + 1),
         rules_{.voters = voters_, .replica = machines_.size() - 1, .replace_after = 5s * (1 + random_.below(3))},
-        knobs_(draw_knobs()),
+        knobs_(draw_knobs(change)),
         world_(fault_free_parameters(context.seed, machines_.size()), *context.decisions),
         cluster_(world_, knobs_, false, result),
         check_(world_, cluster_, knobs_, rules_, result) {}
@@ -78,7 +78,7 @@ class SparesScenario {
     bool has_rebooted_since_healing = false;
   };
 
-  NodeKnobs draw_knobs() {
+  NodeKnobs draw_knobs(const ChangeKnobs& change) {
     NodeKnobs knobs;
     knobs.is_spare.assign(machines_.size(), true);
     std::fill_n(knobs.is_spare.begin(), voters_, false);
@@ -93,6 +93,7 @@ class SparesScenario {
     knobs.clients = knobs.lock_clients = 2;
     knobs.lease_clients = knobs.watchers = 1;
     knobs.mean_think_time = 300ms;
+    if (change) change(knobs);
     return knobs;
   }
 
@@ -282,6 +283,8 @@ class SparesScenario {
   void heal() {
     is_healed_ = true;
     world_.network().heal(std::vector<bool>(machines_.size(), true));
+    // Heavy workloads come to an end, because the minutes until full strength would take too long to simulate.
+    if (!knobs_.workloads.empty()) cluster_.begin_liveness_phase(std::vector<bool>(machines_.size(), true));
   }
 
   [[nodiscard]] std::string why_not_whole() {
@@ -327,18 +330,18 @@ class SparesScenario {
   bool is_healed_ = false;
 };
 
-RunResult run_spares(RunContext& context) {
+}  // namespace
+
+RunResult run_spares_scenario(RunContext& context, const ChangeKnobs& change) {
   RunResult result;
-  SparesScenario(context, result).run();
+  SparesScenario(context, change, result).run();
   return result;
 }
-
-}  // namespace
 
 void add_spares_suite() {
   Suite suite{.name = "spares",
               .description = "spares replace dead voters, while scripts reboot all machines with permits",
-              .run = &run_spares};
+              .run = [](RunContext& context) { return run_spares_scenario(context, {}); }};
   suite.expected_counts = {"voters replaced",
                            "voters replaced with an overdue permit",
                            "replaced voters that voted again",

@@ -2,8 +2,13 @@
 // all machines with permits. check.h lists what must hold.
 #pragma once
 
+#include "sim/node/node_server.h"
+
 namespace conclave::sim {
 
 void add_spares_suite();
+
+// `change` may be null.
+[[nodiscard]] RunResult run_spares_scenario(RunContext& context, const ChangeKnobs& change);
 
 }  // namespace conclave::sim

@@ -15,6 +15,15 @@ constexpr std::string_view kOwned = "/.conclave/owned/";
 // The product promises two seconds.
 constexpr int64_t kTimeToleranceMs = 2000;
 
+bool is_task_key(const std::string& key) {
+  return key.starts_with("queue") || key.starts_with("jobs");
+}
+
+// The check sees only the requests of the session clients, and cannot tell why a grant of another workload has ended.
+bool are_requests_known(const std::string& name) {
+  return !name.starts_with("jobs") && name.find('/') != 1;
+}
+
 bool is_in_gap(const TimelineCheck::Answer& answer, LogIndex index, bool is_task) {
   return std::ranges::any_of(answer.gaps, [&](const v1::TimelineGap& gap) {
     return gap.after_index() < index.value() && index.value() <= gap.through_index() &&
@@ -39,7 +48,7 @@ void TimelineCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   const int64_t token = existed ? std::get<1>(live->second) : revision;
   if (existed && std::get<2>(live->second) == event.lease.value()) return;
   if (existed) end(GrantId(live->second), revision);
-  if (event.key.starts_with("queue")) {
+  if (is_task_key(event.key)) {
     const auto owner = live_.find(std::string(kOwned) + event.key);
     if (event.is_put) {
       task_revisions_[event.key] = revision;
@@ -58,7 +67,7 @@ void TimelineCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
                                       : event.key;
   const GrantId id(name, token, event.lease.value());
   live_[event.key] = id;
-  lives_.emplace(id, Life{.key = event.key, .is_claim = is_claim, .is_task = is_owned && name.starts_with("queue")});
+  lives_.emplace(id, Life{.key = event.key, .is_claim = is_claim, .is_task = is_owned && is_task_key(name)});
 }
 
 void TimelineCheck::end(const GrantId& id, int64_t revision) {
@@ -143,7 +152,8 @@ std::string TimelineCheck::check_record(const v1::TimelineRecord& record, const 
   if (found == last) return fmt::format("it ended at entry {}", first->second.ended);
   const Life& life = found->second;
   if (life.is_claim && !claims_.holds_at(life.key, life.last_revision)) return "it only waited";
-  if (!life.causes.contains(record.cause())) return fmt::format("it was {}", fmt::join(life.causes, " or "));
+  if (are_requests_known(record.name()) && !life.causes.contains(record.cause()))
+    return fmt::format("it was {}", fmt::join(life.causes, " or "));
   if (life.error && *life.error != record.detail()) return "its error was " + *life.error;
   if (!epoch_ms) return "";
   const int64_t true_ms = *epoch_ms + to_milliseconds(life.ended_at.time_since_epoch());

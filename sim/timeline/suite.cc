@@ -45,8 +45,7 @@ NodeKnobs draw_timeline_knobs(const SwarmParameters& parameters, bool has_faults
   knobs.tasks = 4 + random.below(20);
   knobs.changes_settings = true;
   knobs.has_crashing_task = random.coin();
-  knobs.timeline_bytes = has_faults && random.chance(1, 4) ? 48 << 10 : 16 << 20;
-  knobs.timeline_pending_bytes = has_faults && random.chance(1, 4) ? 2048 : 1 << 20;
+  add_timeline(knobs, random, has_faults);
   return knobs;
 }
 
@@ -83,25 +82,42 @@ std::string check_servers(World& world, NodeCluster& cluster, const TimelineChec
   return "";
 }
 
+class TimelineReader final : public Workload {
+ public:
+  TimelineReader(World& world, NodeCluster& cluster, bool has_faults, RunResult& result)
+      : world_(world), cluster_(cluster), has_faults_(has_faults), result_(result) {
+    cluster.check().add_observer(check_);
+  }
+  [[nodiscard]] std::string check_at_end() override {
+    return check_servers(world_, cluster_, check_, has_faults_, result_);
+  }
+
+ private:
+  World& world_;
+  NodeCluster& cluster_;
+  const bool has_faults_;
+  RunResult& result_;
+  TimelineCheck check_;
+};
+
 // With `calm=1` only the clients have faults. `rolling=1` adds a restart of each server in turn.
 RunResult run_timeline(RunContext& context) {
   const bool is_rolling = context.setting("rolling", 0) != 0;
   const bool has_faults = !is_rolling && context.setting("calm", 0) == 0;
   const SwarmParameters parameters = has_faults ? draw_swarm_parameters(context.seed, SwarmLimits::everything())
                                                 : fault_free_parameters(context.seed, 3);
-  TimelineCheck check;
   NodeRunOptions options;
-  options.prepare = [&](World& world, NodeCluster& cluster) {
-    cluster.check().add_observer(check);
-    if (is_rolling) schedule_rolling_restart(world, cluster);
-  };
-  options.check_at_end = [&](World& world, NodeCluster& cluster, RunResult& result) {
-    return check_servers(world, cluster, check, has_faults, result);
-  };
+  if (is_rolling) options.prepare = schedule_rolling_restart;
   return run_node_cluster(context, parameters, draw_timeline_knobs(parameters, has_faults), options);
 }
 
 }  // namespace
+
+void add_timeline(NodeKnobs& knobs, Random& random, bool has_faults) {
+  knobs.timeline_bytes = has_faults && random.chance(1, 4) ? 48 << 10 : 16 << 20;
+  knobs.timeline_pending_bytes = has_faults && random.chance(1, 4) ? 2048 : 1 << 20;
+  knobs.workloads.push_back(workload<TimelineReader>(has_faults));
+}
 
 void add_timeline_suite() {
   add_suite({.name = "timeline",

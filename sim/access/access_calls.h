@@ -1,17 +1,16 @@
-// The servers of one run of the access suite. All calls go through this class, which reports them to the oracle.
+// All calls of the access workload go through this class, which reports them to the oracle.
 #pragma once
 
 #include <functional>
 #include <memory>
 #include <string>
-#include <vector>
 
 #include "sim/access/access_check.h"
-#include "sim/node/node_server.h"
+#include "sim/node/node_cluster.h"
 
 namespace conclave::sim {
 
-class AccessCluster final : public Host {
+class AccessCalls {
  public:
   struct Answer {
     AccessOutcome outcome = AccessOutcome::kUnknown;
@@ -20,16 +19,9 @@ class AccessCluster final : public Host {
   };
   using Done = std::function<void(const Answer&)>;
 
-  AccessCluster(World& world, const NodeKnobs& knobs, RunResult& result);
-  ~AccessCluster() override;
+  AccessCalls(World& world, NodeCluster& cluster, RunResult& result);
 
-  // Initializes every disk and starts every machine. This advances simulated time.
-  void install();
-  void on_start(size_t node) override;
-  void on_stop(size_t node) override;
-
-  [[nodiscard]] size_t size() const { return servers_.size(); }
-  [[nodiscard]] NodeCheck& check() { return check_; }
+  [[nodiscard]] size_t size() const { return world_.size(); }
   [[nodiscard]] AccessCheck& access_check() { return access_check_; }
   [[nodiscard]] Random generator(std::string_view site) const { return world_.decisions().generator(site); }
   void count(const std::string& what) { ++result_.counts[what]; }
@@ -39,7 +31,7 @@ class AccessCluster final : public Host {
 
   // Returns whether the server can accept a call now. applied() requires this.
   [[nodiscard]] bool is_up(size_t node);
-  [[nodiscard]] LogIndex applied(size_t node) { return servers_[node]->replica()->keyspace().applied(); }
+  [[nodiscard]] LogIndex applied(size_t node) { return cluster_.server(node)->replica()->keyspace().applied(); }
   // Prefers a server that knows a leader.
   [[nodiscard]] size_t pick_server();
   void transfer_leadership();
@@ -59,14 +51,10 @@ class AccessCluster final : public Host {
                              LogIndex applied);
 
   World& world_;
-  const NodeKnobs knobs_;
+  NodeCluster& cluster_;
   RunResult& result_;
-  NodeCheck check_;
   AccessCheck access_check_;
   Random random_;
-  std::vector<BootNumber> boots_;
-  std::vector<std::unique_ptr<NodeServer>> servers_;
-  uint64_t last_call_id_ = 0;
 };
 
 }  // namespace conclave::sim

@@ -1,4 +1,4 @@
-#include "sim/access/access_cluster.h"
+#include "sim/access/access_calls.h"
 
 #include <cstdio>
 #include <utility>
@@ -25,62 +25,34 @@ AccessOutcome outcome_of(const net::GrpcStatus& status) {
 
 }  // namespace
 
-AccessCluster::AccessCluster(World& world, const NodeKnobs& knobs, RunResult& result)
+AccessCalls::AccessCalls(World& world, NodeCluster& cluster, RunResult& result)
     : world_(world),
-      knobs_(knobs),
+      cluster_(cluster),
       result_(result),
-      check_(NodeCheck::Options{}),
-      access_check_(check_, result),
-      random_(generator("access.cluster")),
-      boots_(world.size()),
-      servers_(world.size()) {
-  world_.set_host(this);
+      access_check_(cluster.check(), result),
+      random_(generator("access.cluster")) {}
+
+bool AccessCalls::is_up(size_t node) {
+  return cluster_.service(node) != nullptr && !world_.machine(node).gate.is_frozen();
 }
 
-AccessCluster::~AccessCluster() {
-  world_.set_host(nullptr);
-}
-
-void AccessCluster::install() {
-  NodeServer::install_cluster(world_, check_, knobs_);
-}
-
-void AccessCluster::on_start(size_t node) {
-  ++boots_[node];
-  servers_[node] = std::make_unique<NodeServer>(world_, check_, knobs_, node, boots_[node]);
-  servers_[node]->start();
-}
-
-void AccessCluster::on_stop(size_t node) {
-  if (servers_[node] == nullptr) return;
-  if (const node::Replica* replica = servers_[node]->replica()) {
-    result_.counts["snapshots installed"] += replica->counters().snapshots_installed;
-  }
-  servers_[node].reset();
-}
-
-bool AccessCluster::is_up(size_t node) {
-  NodeServer* server = servers_[node].get();
-  return server != nullptr && server->service() != nullptr && !world_.machine(node).gate.is_frozen();
-}
-
-size_t AccessCluster::pick_server() {
+size_t AccessCalls::pick_server() {
   size_t node = 0;
   for (int attempt = 0; attempt < 3; ++attempt) {
     node = random_.below(size());
-    if (is_up(node) && servers_[node]->replica()->raft().status().leader.is_set()) break;
+    if (is_up(node) && cluster_.server(node)->replica()->raft().status().leader.is_set()) break;
   }
   return node;
 }
 
-void AccessCluster::transfer_leadership() {
+void AccessCalls::transfer_leadership() {
   for (size_t node = 0; node < size(); ++node) {
-    if (!is_up(node) || servers_[node]->replica()->raft().status().role != raft::Role::kLeader) continue;
+    if (!is_up(node) || cluster_.server(node)->replica()->raft().status().role != raft::Role::kLeader) continue;
     etcdserverpb::MoveLeaderRequest request;
-    request.set_targetid(servers_[node]->draw_successor(random_).value());
+    request.set_targetid(cluster_.server(node)->draw_successor(random_).value());
     // The local socket is allowed everything, whatever the rules are.
-    const uint64_t id = ++last_call_id_;
-    ServiceHost& service = *servers_[node]->service();
+    const uint64_t id = cluster_.next_call_id();
+    ServiceHost& service = *cluster_.server(node)->service();
     service.open(id, {.path = "/etcdserverpb.Maintenance/MoveLeader", .credentials = {.is_local = true}});
     service.send(id, request.SerializeAsString());
   }
@@ -88,24 +60,24 @@ void AccessCluster::transfer_leadership() {
 
 // --- Calls.
 
-std::shared_ptr<AccessCheck::Call> AccessCluster::start_call(size_t node, AccessRequest request) {
+std::shared_ptr<AccessCheck::Call> AccessCalls::start_call(size_t node, AccessRequest request) {
   return is_up(node) ? access_check_.begin(std::move(request), member_id_of(node), applied(node)) : nullptr;
 }
 
-void AccessCluster::send(size_t node, const AccessRequest& request, ServiceCall callbacks, Duration time) {
-  const uint64_t id = ++last_call_id_;
+void AccessCalls::send(size_t node, const AccessRequest& request, ServiceCall callbacks, Duration time) {
+  const uint64_t id = cluster_.next_call_id();
   callbacks.path = request.path;
   callbacks.credentials = request.caller.credentials;
   // Calls come from many addresses, so that a wrong password delays few of the logins after it.
   callbacks.address = fmt::format("client{}:1", id % 16);
-  ServiceHost* service = servers_[node]->service();
+  ServiceHost* service = cluster_.server(node)->service();
   service->open(id, std::move(callbacks));
   service->send(id, request.message);
   service->half_close(id);
   world_.scheduler().schedule(world_.machine(node).gate, world_.now() + time, [service, id] { service->cancel(id); });
 }
 
-void AccessCluster::call(size_t node, AccessRequest request, Done done) {
+void AccessCalls::call(size_t node, AccessRequest request, Done done) {
   struct Pending {
     Answer answer;
     Done done;
@@ -139,7 +111,7 @@ void AccessCluster::call(size_t node, AccessRequest request, Done done) {
   send(node, call->request, std::move(callbacks), kCallTimeout);
 }
 
-void AccessCluster::watch(size_t node, AccessRequest request, Duration time) {
+void AccessCalls::watch(size_t node, AccessRequest request, Duration time) {
   const std::shared_ptr<AccessCheck::Call> watch = start_call(node, std::move(request));
   if (watch == nullptr) return;
   after(time, [this, watch] { access_check_.end(watch, AccessOutcome::kUnknown); });
@@ -154,10 +126,10 @@ void AccessCluster::watch(size_t node, AccessRequest request, Duration time) {
   send(node, watch->request, std::move(callbacks), time);
 }
 
-void AccessCluster::handle_watch_response(const std::shared_ptr<AccessCheck::Call>& watch, const std::string& message,
-                                          LogIndex applied) {
+void AccessCalls::handle_watch_response(const std::shared_ptr<AccessCheck::Call>& watch, const std::string& message,
+                                        LogIndex applied) {
   etcdserverpb::WatchResponse response;
-  if (!response.ParseFromString(message)) check_.report_violation("a watch response cannot be parsed");
+  if (!response.ParseFromString(message)) cluster_.check().report_violation("a watch response cannot be parsed");
   if (response.created()) {
     access_check_.end(watch, outcome_of({.code = response.canceled() ? 1U : 0U, .message = response.cancel_reason()}));
   }

@@ -1,0 +1,96 @@
+#include "sim/all/suite.h"
+
+#include <string>
+#include <utility>
+
+#include "sim/access/access_suite.h"
+#include "sim/all/meetings.h"
+#include "sim/coordination/layers_suite.h"
+#include "sim/namespaces/suite.h"
+#include "sim/node/node_suite.h"
+#include "sim/quorum/suite.h"
+#include "sim/schedules/suite.h"
+#include "sim/spares/suite.h"
+#include "sim/timeline/suite.h"
+
+namespace conclave::sim {
+namespace {
+
+// The checks of permits and swaps must know of every fault, so their suites inject the faults themselves.
+enum class FaultSource : uint8_t { kNone, kNemesis, kSpares, kQuorum };
+
+class Mixture {
+ public:
+  explicit Mixture(uint64_t seed) : random_(seed ^ 0x616c6c) {}
+
+  RunResult run(RunContext& context) {
+    RunResult result = run_with(draw_fault_source(), context);
+    result.parameters += " | workloads:" + names_;
+    return result;
+  }
+
+ private:
+  FaultSource draw_fault_source() {
+    const uint64_t percent = random_.below(100);
+    if (percent < 10) return FaultSource::kNone;
+    if (percent < 25) return FaultSource::kSpares;
+    return percent < 40 ? FaultSource::kQuorum : FaultSource::kNemesis;
+  }
+
+  RunResult run_with(FaultSource faults, RunContext& context) {
+    const auto add = [&](NodeKnobs& knobs) { add_workloads(faults, knobs); };
+    if (faults == FaultSource::kSpares) return run_spares_scenario(context, add);
+    if (faults == FaultSource::kQuorum) return run_quorum_scenario(context, add);
+    const bool is_fault_free = faults == FaultSource::kNone;
+    const SwarmParameters parameters = is_fault_free ? fault_free_parameters(context.seed, 3)
+                                                     : draw_swarm_parameters(context.seed, SwarmLimits::everything());
+    NodeKnobs knobs = is_fault_free ? NodeKnobs() : draw_node_knobs(parameters);
+    if (is_fault_free) knobs.is_spare.assign(parameters.nodes, false);
+    // The feature level rises only by a rolling upgrade, which is sure to end.
+    knobs.upgrade_at_boot = 1;
+    add(knobs);
+    return run_node_cluster(context, parameters, knobs,
+                            {.heals_all_nodes = true, .extra_liveness_time = kWorkloadLivenessTimeout});
+  }
+
+  bool takes(const char* name, uint64_t percent) {
+    if (!random_.chance(percent, 100)) return false;
+    names_ += std::string(" ") + name;
+    return true;
+  }
+
+  void add_workloads(FaultSource faults, NodeKnobs& knobs) {
+    const bool is_fault_free = faults == FaultSource::kNone;
+    if (takes("sessions", 75))
+      add_session_clients(knobs, random_, static_cast<WorkloadFocus>(random_.below(5)), is_fault_free);
+    if (faults != FaultSource::kNemesis) {
+      knobs.rolling_upgrade_after = {};
+      knobs.fills_quota = false;
+    }
+    if (takes("schedules", 60)) add_schedules(knobs, is_fault_free);
+    // The teams need access control to stay on, and the operator of the rules switches it off.
+    if (takes("teams", 40)) {
+      add_teams(knobs, is_fault_free);
+    } else if (takes("access", 50)) {
+      add_access_clients(knobs);
+    }
+    if (takes("timeline", 60)) add_timeline(knobs, random_, !is_fault_free);
+    knobs.workloads.push_back(workload<Meetings>());
+  }
+
+  Random random_;
+  std::string names_;
+};
+
+}  // namespace
+
+void add_all_suite() {
+  add_suite({.name = "all",
+             .description = "a random subset of all workloads and operators at once",
+             .run = [](RunContext& context) { return Mixture(context.seed).run(context); },
+             .expected = SwarmLimits::everything().allowed,
+             .expected_counts = Meetings::names(),
+             .default_last_seed = 200});
+}
+
+}  // namespace conclave::sim
