@@ -57,7 +57,7 @@ conclave_library(conclave_sim_formation
 # Whole clusters in fixed steps, under running clients: restores, recoveries, promotions and the moves of a namespace.
 conclave_library(conclave_sim_regions
   SOURCES move/check.cc move/client.cc move/mover_process.cc move/suite.cc recovery/check.cc recovery/client.cc recovery/suite.cc
-    region/region.cc region/session_link.cc
+    region/administrator.cc region/region.cc region/session_link.cc
   DEPENDS conclave_api conclave_mover conclave_node conclave_raft_testing conclave_session_core conclave_sim
   BATCHED)
 

@@ -14,6 +14,7 @@
 #include "etcd/rpc.pb.h"
 #include "sim/move/client.h"
 #include "sim/move/mover_process.h"
+#include "sim/region/administrator.h"
 #include "sim/run/runner.h"
 
 namespace conclave::sim {
@@ -31,7 +32,11 @@ constexpr Duration kCommandTimeMax = std::chrono::seconds(30);
 class MoveRun final : private env::Clock {
  public:
   MoveRun(const RunContext& context, RunResult& result)
-      : random_(context.seed), is_verbose_(context.verbose), result_(result) {
+      : random_(context.seed),
+        is_verbose_(context.verbose),
+        result_(result),
+        administrators_{
+            {{kMovingNamespace, context.seed, result.counts}, {kMovingNamespace, ~context.seed, result.counts}}} {
     for (uint64_t count = 8 + random_.below(6); count > 0; --count)
       clients_.emplace_back(static_cast<MoveClient::Job>(count % 4), random_.fork(), check_, result.counts);
   }
@@ -104,6 +109,10 @@ class MoveRun final : private env::Clock {
     });
     for (std::optional<Region>& region : regions_) region->step();
     check_.check_states({&state(0), &state(1)});
+    for (size_t side = 0; side < reachable_.size(); ++side) {
+      if (Region* const region = reachable_.at(side))
+        check_.violate(administrators_.at(side).step(now_, *region, has_faults_));
+    }
     count_states();
     for (MoveClient& client : clients_) client.step(now_, reachable_);
     for (MoverProcess& mover : movers_) mover.step(now_, reachable_, has_faults_);
@@ -122,6 +131,7 @@ class MoveRun final : private env::Clock {
       const std::string& name = v1::MoveStatus::State_Name(static_cast<v1::MoveStatus::State>(current));
       if (is_verbose_) fmt::print(stderr, "{} cluster {}: {}\n", wall_milliseconds(), side, name);
       ++result_.counts[name];
+      if (current == MoveState::kOpened) administrators_.at(side).count_features("moves", state(side));
       if (current == MoveState::kOpened && side == 0) ++result_.counts["moves back"];
       if (current != MoveState::kNone || before > MoveState::kCommitted) continue;
       ++result_.counts[before == MoveState::kCommitted ? "destinations given up" : "aborts"];
@@ -307,6 +317,8 @@ class MoveRun final : private env::Clock {
       }
     }
     const uint64_t uses_before = check_.uses();
+    const size_t home = is_open(0) ? 0 : 1;
+    const Revision settled = state(home).revision();
     for (const Instant end = now_ + std::chrono::seconds(5); now_ < end && check_.violation().empty();) step();
     if (!is_open(0) && !is_open(1)) {
       result_.message = "the namespace is closed in both clusters";
@@ -316,6 +328,8 @@ class MoveRun final : private env::Clock {
       result_.message = "the closed namespace still has keys";
     } else if (check_.uses() == uses_before) {
       result_.message = "the clients have not gone on";
+    } else if (administrators_.at(home).is_schedule_stuck(state(home), settled)) {
+      result_.message = "the schedule does not fire after the move";
     } else {
       check_.check_content(state(is_open(0) ? 0 : 1));
     }
@@ -324,6 +338,7 @@ class MoveRun final : private env::Clock {
   Random random_;
   const bool is_verbose_;
   RunResult& result_;
+  std::array<RegionAdministrator, 2> administrators_;
   Instant now_{std::chrono::seconds(1000)};
   bool has_faults_ = false;
   MoveCheck check_;
@@ -349,7 +364,9 @@ void add_move_suite() {
              .description = "a namespace moves between two clusters, by several movers at once, under running clients",
              .run = &run_move,
              .expected_counts = {"DISCARDING", "EXPIRING", "MOVED", "aborts", "crashes", "destinations given up",
-                                 "holders asked to give back", "moves back", "tasks completed while draining"}});
+                                 "holders asked to give back", "moves back", "tasks completed while draining",
+                                 "moves with access control", "moves with limits", "moves with a schedule",
+                                 "moves after a swap", "moves during a permit"}});
 }
 
 }  // namespace conclave::sim

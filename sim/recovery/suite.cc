@@ -12,7 +12,9 @@
 #include "etcd/rpc.pb.h"
 #include "node/leases/retire_sessions.h"
 #include "node/membership/placement.h"
+#include "node/membership/upkeep_record.h"
 #include "sim/recovery/client.h"
+#include "sim/region/administrator.h"
 #include "sim/run/runner.h"
 
 namespace conclave::sim {
@@ -30,7 +32,8 @@ constexpr Duration kCalmTime = seconds(20);
 
 class RecoveryRun final : private env::Clock {
  public:
-  RecoveryRun(uint64_t seed, RunResult& result) : random_(seed), result_(result) {
+  RecoveryRun(uint64_t seed, RunResult& result)
+      : random_(seed), result_(result), administrator_("team", seed, result.counts) {
     for (uint64_t count = 8 + random_.below(8); count > 0; --count) {
       clients_.emplace_back(static_cast<RecoveryClient::Job>(count % 4), random_.fork(), check_, result.counts);
     }
@@ -42,12 +45,16 @@ class RecoveryRun final : private env::Clock {
     empty.skip(LogIndex(1));
     region_.emplace(clock(), save_state(empty), random_.next());
     while (now_ - began < time && check_.violation().empty()) {
-      // A short life ends before the sessions of the last restore have.
-      run_for(random_.between(seconds(1), Duration(seconds(20))), true);
+      // A short life ends before the sessions of the last restore have, and a swap needs a long one.
+      const Duration life_max = seconds(random_.chance(1, 4) ? 60 : 20);
+      run_for(random_.between(seconds(1), life_max), true);
       lose_and_restore();
     }
     const uint64_t uses_before = check_.uses();
+    const Revision restored = region_->newest_keyspace().revision();
     run_for(kCalmTime, false);
+    if (administrator_.is_schedule_stuck(region_->newest_keyspace(), restored))
+      check_.violate("the schedule does not fire after the restore");
     if (!check_.violation().empty()) {
       result_.verdict = Verdict::kSafety;
       result_.message = check_.violation();
@@ -72,6 +79,7 @@ class RecoveryRun final : private env::Clock {
         act_as_other_users();
         region_->step();
         check_.check_state(now_, region_->newest_keyspace());
+        check_.violate(administrator_.step(now_, *region_, has_faults));
       }
       for (RecoveryClient& client : clients_) client.step(now_, region_ ? &*region_ : nullptr);
     }
@@ -129,12 +137,14 @@ class RecoveryRun final : private env::Clock {
   void lose_and_restore() {
     const std::unique_ptr<keyspace::Keyspace> state = load_state(choose_source());
     if (state->revision() < region_->newest_keyspace().revision()) ++result_.counts["sources that were stale"];
+    administrator_.count_features("restores", *state);
     region_.reset();
     for (RecoveryClient& client : clients_) client.note_disaster();
     run_for(kDocumentedWait, false);
     check_.note_restore(now_, *state);
     node::retire_sessions(*state);
     node::forget_members(state->tables());
+    if (state->system_record(node::kUpkeepRecordKey) != nullptr) check_.violate("a restore has kept permits or swaps");
     state->bump_revision(wall_milliseconds() * 1000 - state->revision().value());
     while (state->run_background_slice()) {
     }
@@ -152,6 +162,7 @@ class RecoveryRun final : private env::Clock {
 
   Random random_;
   RunResult& result_;
+  RegionAdministrator administrator_;
   Instant now_{seconds(1000)};
   RecoveryCheck check_;
   std::vector<RecoveryClient> clients_;
@@ -173,7 +184,9 @@ void add_recovery_suite() {
              .description = "restores, recoveries and promotions from stale state, under running clients",
              .run = &run_recovery,
              .expected_counts = {"claims inherited", "losses heard while riding out", "promotions of the standby",
-                                 "recoveries from a voter", "restores of a backup", "sources that were stale"}});
+                                 "recoveries from a voter", "restores of a backup", "sources that were stale",
+                                 "restores with access control", "restores with limits", "restores with a schedule",
+                                 "restores after a swap", "restores during a permit"}});
 }
 
 }  // namespace conclave::sim

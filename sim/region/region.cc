@@ -6,7 +6,10 @@
 
 #include "api/service.h"
 #include "base/assert.h"
+#include "base/random.h"
+#include "coordination/common/command_builder.h"
 #include "keyspace/snapshot.h"
+#include "node/membership/placement.h"
 #include "node/replica.h"
 #include "raft/testing/durable.h"
 
@@ -15,8 +18,14 @@ namespace {
 
 constexpr GroupId kRegionGroup{1};
 
-NodeId region_member(size_t server) {
-  return NodeId(server + 1);
+api::AccessOptions seeded_access_options(uint64_t seed) {
+  api::AccessOptions options{.password_cost = 4};
+  options.random_bytes = [random = std::make_shared<Random>(seed)](size_t count) {
+    std::string bytes(count, '\0');
+    for (char& byte : bytes) byte = static_cast<char>(random->next());
+    return bytes;
+  };
+  return options;
 }
 
 // Returns the log of a prepared directory: empty, behind a snapshot.
@@ -27,7 +36,7 @@ raft::DurableState log_after(LogIndex index) {
   log.commit = index;
   log.snapshot.last = {.term = Term(2), .index = index};
   for (size_t server = 0; server <= Region::kStandby; ++server) {
-    log.snapshot.membership.set({.id = region_member(server),
+    log.snapshot.membership.set({.id = Region::member_of(server),
                                  .role = server == Region::kStandby ? MemberRole::kLearner : MemberRole::kVoter,
                                  .incarnation = Incarnation(1)});
   }
@@ -79,7 +88,7 @@ std::unique_ptr<keyspace::Keyspace> load_state(const std::string& saved) {
   return keyspace;
 }
 
-struct Region::Server final : node::ReplicaHost {
+struct Region::Server final : node::ReplicaHost, api::Waiter {
   Server(Region& owner, size_t number) : region(owner), index(number) {}
 
   void store(node::StorageJob job) override {
@@ -88,6 +97,8 @@ struct Region::Server final : node::ReplicaHost {
   void send(NodeId to, env::Lane, std::string frame) override {
     region.frames_.push_back({.from = index, .to = to.value() - 1, .bytes = std::move(frame)});
   }
+  void on_applied(node::RequestId /*id*/, const keyspace::Reply& /*reply*/) override {}
+  void on_refused(node::RequestId /*id*/, keyspace::ErrorId /*error*/) override {}
   void on_diverged(LogIndex) override { UNREACHABLE(); }
   void on_unsupported_feature_level(uint64_t) override { UNREACHABLE(); }
 
@@ -115,16 +126,16 @@ void Region::start(Server& server) {
   if (server.boot == BootNumber()) server.log = log_after(state->applied());
   node::ReplicaOptions options;
   options.raft.group = kRegionGroup;
-  options.raft.self = region_member(server.index);
+  options.raft.self = member_of(server.index);
   options.raft.seed = seed_ + server.index + server.boot.value() * (kStandby + 1);
   options.raft.boot = server.boot = server.boot.next();
   server.replica = std::make_unique<node::Replica>(options, server.log.recover(), std::move(state), server);
-  server.service =
-      std::make_unique<api::Service>(api::ServiceOptions{.cluster = ClusterId(history_.id),
-                                                         .generation = [this] { return history_.generation; },
-                                                         .self = options.raft.self,
-                                                         .seed = options.raft.seed},
-                                     *server.replica, clock_);
+  api::ServiceOptions service{.cluster = ClusterId(history_.id),
+                              .generation = [this] { return history_.generation; },
+                              .self = options.raft.self,
+                              .seed = options.raft.seed};
+  service.access = seeded_access_options(options.raft.seed);
+  server.service = std::make_unique<api::Service>(std::move(service), *server.replica, clock_);
   server.replica->set_clients(*server.service);
   server.replica->start(clock_.now());
 }
@@ -153,7 +164,7 @@ void Region::step() {
   const Instant now = clock_.now();
   for (const Frame& frame : std::exchange(frames_, {})) {
     if (now < std::max(servers_[frame.from]->cut_off_until, servers_[frame.to]->cut_off_until)) continue;
-    servers_[frame.to]->replica->on_frame(now, region_member(frame.from), frame.bytes);
+    servers_[frame.to]->replica->on_frame(now, member_of(frame.from), frame.bytes);
   }
   for (const std::unique_ptr<Server>& server : servers_) {
     for (const node::PersistJob& write : std::exchange(server->writes, {})) {
@@ -172,6 +183,24 @@ void Region::step() {
     if (call->has_ended_) call->handler_.reset();
     return call->has_ended_;
   });
+}
+
+bool Region::make_standby_a_spare() {
+  node::Replica& replica = *servers_[kStandby]->replica;
+  if (replica.is_spare(member_of(kStandby)) || replica.upkeep().record().swap_count > 0) return true;
+  if (replica.feature_level() < node::kUpkeepFeatureLevel) return false;
+  // The API makes a spare only of a new member.
+  api::ReplicaRequests& requests = servers_[kStandby]->service->context().requests();
+  replica.write(clock_.now(), requests.register_waiter(*servers_[kStandby]), {.kind = keyspace::CommandKind::kInternal},
+                coordination::CommandBuilder()
+                    .put_record(node::replica_record_key(member_of(kStandby)), node::kSpareRecordValue, {})
+                    .build());
+  return false;
+}
+
+std::optional<std::string> Region::find_disagreement(size_t server) {
+  api::Service& service = *servers_[server]->service;
+  return service.has_work() ? std::nullopt : service.find_disagreement();
 }
 
 void Region::cut_off(size_t server, Instant until) {

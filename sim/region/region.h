@@ -18,6 +18,9 @@ namespace conclave::sim {
 // A call to a server of a region. Its client may keep it after the region has ended.
 class RegionCall final : public net::ServerCall {
  public:
+  // The user of all calls but root's, should access control be switched on.
+  static constexpr const char* kUser = "app";
+
   RegionCall(std::string_view path, size_t server, bool is_root) : path_(path), server_(server), is_root_(is_root) {}
 
   // --- The client's side
@@ -35,6 +38,9 @@ class RegionCall final : public net::ServerCall {
   [[nodiscard]] Instant deadline() const override { return kNever; }
   [[nodiscard]] size_t queued_bytes() const override { return 0; }
   [[nodiscard]] std::string client() const override { return {}; }
+  [[nodiscard]] net::ClientIdentity identity() const override {
+    return {.certificate_name = is_root_ ? "root" : kUser};
+  }
   void send(std::string message) override { responses.push_back(std::move(message)); }
   void finish(const net::GrpcStatus& ended) override {
     status = ended;
@@ -65,7 +71,12 @@ class Region {
   Region& operator=(const Region&) = delete;
   ~Region();
 
+  [[nodiscard]] static NodeId member_of(size_t server) { return NodeId(server + 1); }
+
   void step();
+  // Proposes it, unless it has been done. Returns whether it has.
+  bool make_standby_a_spare();
+  [[nodiscard]] std::optional<std::string> find_disagreement(size_t server);
   // Drops the frames to and from the server until then. Its clients still reach it.
   void cut_off(size_t server, Instant until);
   // The server loses its calls and the writes that are not durable yet, and starts again at once.
