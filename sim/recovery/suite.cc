@@ -46,7 +46,8 @@ class RecoveryRun final : private env::Clock {
     region_.emplace(clock(), save_state(empty), random_.next());
     while (now_ - began < time && check_.violation().empty()) {
       // A short life ends before the sessions of the last restore have, and a swap needs a long one.
-      const Duration life_max = seconds(random_.chance(1, 4) ? 60 : 20);
+      is_life_long_ = random_.chance(1, 4);
+      const Duration life_max = seconds(is_life_long_ ? 60 : 20);
       run_for(random_.between(seconds(1), life_max), true);
       lose_and_restore();
     }
@@ -93,7 +94,7 @@ class RecoveryRun final : private env::Clock {
       const size_t voter = random_.below(Region::kVoters);
       region_->cut_off(voter, within(seconds(3)));
     }
-    if (happens_every(6)) region_->cut_off(Region::kStandby, within(seconds(10)));
+    if (happens_every(is_life_long_ ? 40 : 6)) region_->cut_off(Region::kStandby, within(seconds(10)));
     if (happens_every(1)) {
       RecoveryClient& client = clients_[random_.below(clients_.size())];
       client.cut_off(within(seconds(8)));
@@ -169,6 +170,7 @@ class RecoveryRun final : private env::Clock {
   std::optional<Region> region_;  // unset between a loss and the restore
   std::vector<std::string> backups_;
   uint64_t last_task_ = 0;
+  bool is_life_long_ = false;  // the standby is then seldom cut off, so that it can take over as a spare
 };
 
 RunResult run_recovery(RunContext& context) {
