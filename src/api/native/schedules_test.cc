@@ -129,6 +129,15 @@ TEST_F(SchedulesTest, ARunThatNoWorkerStartsInTimeIsDroppedAndMakesRoomForTheNex
   EXPECT_TRUE(advice().starts_with("schedule_failing"));
 }
 
+TEST_F(SchedulesTest, WithATimeToStartARunInAMistypedQueueBlocksNoOther) {
+  create_hourly("start_within_ms: 60000");
+  set_clocks(1h);
+  update("settings { queue: 'a/other' }");
+  set_clocks(2h);
+  EXPECT_EQ(skipped(), "");
+  EXPECT_EQ(schedule().blocking_task(), "a/other/" + at(2)[0]);
+}
+
 TEST_F(SchedulesTest, AFullQuotaStopsNeitherADropNorACancellation) {
   create_hourly("start_within_ms: 5400000 allow_overlap: true");
   set_clocks(1h);

@@ -112,6 +112,12 @@ bool is_last_run_unfinished(const keyspace::View& view, const ScheduleProgress& 
   return !progress.last_task.empty() && is_task(view.get(progress.last_task));
 }
 
+bool would_overlap(const keyspace::View& view, const ScheduleDefinition& definition, const ScheduleProgress& progress) {
+  if (definition.allows_overlap || !is_last_run_unfinished(view, progress)) return false;
+  // A run in an earlier queue is never dropped, and may have no worker. If it has one, the runs still take turns.
+  return definition.start_within_ms == 0 || name_of(progress.last_task) == definition.queue;
+}
+
 bool add_schedule_queue(const keyspace::View& view, const std::string& queue, CommandBuilder& command) {
   command.if_create_revision(pool_key(queue), Revision());
   if (is_queue(view, queue)) return false;

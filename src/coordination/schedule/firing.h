@@ -36,6 +36,9 @@ void count_skipped(SkipCause cause, uint64_t count, int64_t last, ScheduleProgre
 [[nodiscard]] SkipCause obstacle_of(const SessionsBackend& backend, const ScheduleDefinition& definition);
 // Returns an upper bound on what a run adds to the usage: its task, its queue's declaration and its progress.
 [[nodiscard]] size_t bytes_of_run(const ScheduleDefinition& definition);
+// Returns whether the last run keeps the next from being put.
+[[nodiscard]] bool would_overlap(const keyspace::View& view, const ScheduleDefinition& definition,
+                                 const ScheduleProgress& progress);
 [[nodiscard]] bool is_last_run_unfinished(const keyspace::View& view, const ScheduleProgress& progress);
 
 // Requires that the name is no pool's, and declares the queue if it is missing. Returns whether it was.

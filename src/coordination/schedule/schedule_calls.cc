@@ -319,7 +319,7 @@ class RunScheduleCall final : public ScheduleCall<v1::RunSchedule> {
     if (!stored) return refuse_as_missing();
     auto& [definition, progress, written_at] = *stored;
     if (!check_caller_may_put(definition.queue) || !check_no_obstacle(definition)) return;
-    if (!definition.allows_overlap && is_last_run_unfinished(view(), progress)) {
+    if (would_overlap(view(), definition, progress)) {
       refuse({GrpcCode::kFailedPrecondition, "IN_USE",
               fmt::format("the run before is not finished: wait for the task {}, or cancel it", progress.last_task)});
       return;

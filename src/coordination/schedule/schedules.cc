@@ -278,7 +278,7 @@ void Schedules::add_run(const std::string& name, int64_t instant, StoredSchedule
   if (batch.queues.insert(definition.queue).second)
     batch.declares_queue = add_schedule_queue(view, definition.queue, batch.command);
   // The task itself can be there after a reset, or if a client has put it.
-  if (view.get(key) || (!definition.allows_overlap && is_last_run_unfinished(view, progress)))
+  if (view.get(key) || would_overlap(view, definition, progress))
     return count_skipped(v1::SkippedRuns::OVERLAP, 1, instant, progress);
   REACHED(schedule_fired);
   add_scheduled_task(definition, key, progress, batch.command);
