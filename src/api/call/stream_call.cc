@@ -26,7 +26,8 @@ StreamCall::StreamCall(Context& context, net::ServerCall& wire, const Method& me
     // A stream costs memory even if it never sends a request. Its credentials count only from the first one on.
     Caller unchecked = caller();
     const access::Check check = context.gate().check(context.keyspace(), unchecked);
-    if (!check.is_root() && check.namespace_id().is_set()) set_payer(check.namespace_id());
+    if (!check.is_root()) callers_team_ = check.namespace_id();
+    if (callers_team_.is_set()) set_payer(callers_team_);
     set_watch_count(0);
     if (!has_stream_room()) context.timers().set(surplus_timer_, context.now() + kSurplusStreamLife);
   }
@@ -54,6 +55,7 @@ void StreamCall::on_rules_changed() {
 
 void StreamCall::on_namespaces_changed() {
   if (watch_count_ == 0) return;
+  callers_team_ = {};
   find_payer();
   set_watch_count(watch_count_, key_bytes_);
 }
@@ -71,7 +73,7 @@ bool StreamCall::add_watch() {
 
 void StreamCall::set_watch_count(size_t count, size_t key_bytes) {
   uncount();
-  watch_account_ = context().accounts().of(payer());
+  watch_account_ = context().accounts().of(team());
   watch_count_ = count;
   key_bytes_ = key_bytes;
   watch_account_->watches += count;
@@ -86,8 +88,9 @@ void StreamCall::uncount() {
 }
 
 bool StreamCall::has_stream_room() {
-  return !payer().is_set() || context().accounts().of(payer())->stream_bytes <=
-                                  std::max(context().gate().response_room(), kTeamStreamBytesMin);
+  const Account& account = *context().accounts().of(team());
+  return !account.record.id.is_set() ||
+         account.stream_bytes <= std::max(context().gate().response_room(), kTeamStreamBytesMin);
 }
 
 void StreamCall::SurplusTimer::on_timer(Instant now) {

@@ -61,12 +61,15 @@ class StreamCall : public Call, public RoleListener, public RulesListener, publi
    private:
     StreamCall& call_;
   };
+  // Only a stream that reads has a payer.
+  [[nodiscard]] keyspace::NamespaceId team() const { return payer().is_set() ? payer() : callers_team_; }
   void uncount();
   void on_caller_checked() final;
   void update_no_leader_timer();
 
   TokenConfirmation token_confirmation_{*this};
   std::shared_ptr<Account> watch_account_;  // where this stream and its watches are counted
+  keyspace::NamespaceId callers_team_;
   size_t watch_count_ = 0;
   size_t key_bytes_ = 0;
   SurplusTimer surplus_timer_{*this};

@@ -151,12 +151,16 @@ TEST_F(Neighbours, TheKeysOfWatchesCountUntilTheirStreamEnds) {
   const auto watch = [&](const std::string& user, const std::string& key) {
     return call(user, kWatch, "create_request { key: '" + key + "' }");
   };
-  const auto is_refused = [](const auto& stream) { return stream->sent.at(0).contains("too many requests"); };
-  Calls streams;
-  for (char c = 'a'; c < 'i'; ++c) streams.push_back(watch("ann", "a/" + std::string(1'000'000, c)));
-  EXPECT_EQ(std::ranges::count_if(streams, is_refused), 3);
+  const auto is_refused = [](const auto& each) { return each->sent.back().contains("too many requests"); };
+  auto stream = watch("ann", "a/k");
+  for (char c = 'a'; c < 'i'; ++c) {
+    stream->send_request(
+        testing::encode_request(kWatch, "create_request { key: 'a/" + std::string(1'000'000, c) + "' }"));
+    cluster_.advance(1ms);
+    EXPECT_EQ(is_refused(stream), c > 'e');
+  }
   EXPECT_FALSE(is_refused(watch("bob", "b/k")));
-  streams.clear();
+  stream.reset();
   EXPECT_FALSE(is_refused(watch("ann", "a/k")));
 }
 
