@@ -453,8 +453,8 @@ TEST_F(ClientTest, CallbacksMayStartOperationsButNotBlock) {
     told.add(session.lock("b").error().reason);
     auto kept = std::make_shared<Hold>(std::move(*first));
     session.lock("b", {}, [&told, kept](std::expected<Hold, Error> second) {
-      told.add(second ? "b" : second.error().message);
       EXPECT_EQ(second->release(), HeldEnd::kUnknown) << "nobody waits here";
+      told.add(second ? "b" : second.error().message);
     });
   });
   EXPECT_TRUE(told.wait([](const auto& all) { return all.size() == 3; }));

@@ -171,11 +171,12 @@ def test_renewals_go_on_after_an_error_on_the_librarys_thread(site, monkeypatch,
     expect_line(caplog, "unexpected error")
 
 
-def test_an_error_does_not_swallow_the_news_of_a_loss(site, client, monkeypatch):
+def test_an_error_does_not_swallow_the_news_of_a_loss(site, client, monkeypatch, caplog):
     with raises(conclave.Lost, "FORCED"), client.lock("a") as held:
         has_failed = fail_once(monkeypatch, _session.Session, "_dispatch")
         site.revoke(held)
         assert not held.wait(LIMIT) and has_failed.is_set()
+    expect_line(caplog, "unexpected error")
 
 
 @pytest.mark.parametrize(("owner", "name"), [(Assignments, "apply"), (_workers.QueueWorker, "_report_of")])
