@@ -8,6 +8,13 @@
 #include "keyspace/common/wire.h"
 
 namespace conclave::keyspace {
+namespace {
+
+// A response of this size takes no further revision. A client loses all of a response whose connection breaks, and on a
+// bad link it would never get a large one.
+constexpr size_t kBatchedRevisionsBytes = size_t{64} << 10;
+
+}  // namespace
 
 WatchStream::~WatchStream() {
   for (auto& [id, watcher] : watchers_) hub_.remove(watcher.get());
@@ -255,6 +262,7 @@ bool WatchStream::take_queued_events(Watcher* watcher, WatchResponse& out) {
   for (; at < watcher->queue.size() && hub_.is_revision_complete(watcher, watcher->queue[at].revision); ++at) {
     const QueuedEvent& event = watcher->queue[at];
     if (at > watcher->queue_begin && event.revision != watcher->queue[at - 1].revision) {
+      if (out.body.size() >= kBatchedRevisionsBytes) break;
       whole = at;
       whole_size = out.body.size();
     }
