@@ -41,6 +41,15 @@ def test_a_test_that_is_killed_leaves_nothing(tmp_path):
     eventually(lambda: os.listdir(tmp_path) == [])
 
 
+def test_a_forked_child_does_not_stop_it():
+    with Server() as server:
+        if (child := os.fork()) == 0:
+            server.stop()
+            os._exit(0)
+        os.waitpid(child, 0)
+        assert server.connect().get("k") is None
+
+
 def test_a_failed_start_names_its_cause(monkeypatch, tmp_path):
     with pytest.raises(RuntimeError, match="--no-such-flag"):
         Server("--no-such-flag")

@@ -31,6 +31,7 @@ class Server:
         binary = shutil.which(wanted)
         if not binary:
             raise FileNotFoundError(f"there is no program {wanted!r}: install conclave, or set CONCLAVE_BINARY")
+        self._pid = os.getpid()
         self._clients = contextlib.ExitStack()
         # The server would take these for flags.
         environment = {name: value for name, value in os.environ.items() if not name.startswith("CONCLAVE_")}
@@ -63,6 +64,6 @@ class Server:
 
     def stop(self) -> None:
         """Kills the server and deletes its files. A test may call it early, to see what its code does in an outage."""
-        if self._keeper.returncode is None:
+        if self._keeper.returncode is None and os.getpid() == self._pid:
             # Closing the pipe would not do, since a forked child may have it open too.
             self._keeper.communicate(b"\n")
