@@ -25,6 +25,15 @@ groups:
             reaches the member {{ $labels.peer }}.
           runbook_url: docs/operate/monitoring.md#conclaveservermissing
 
+      # Each return starts the wait of the other alerts anew.
+      - alert: ConclaveServerFlapping
+        expr: resets(up{job=~"conclave.*"}[30m]) >= 4
+        labels:
+          severity: warning
+        annotations:
+          summary: "The server {{ $labels.instance }} keeps going down."
+          runbook_url: docs/operate/monitoring.md#conclaveserverflapping
+
       # This also fires when no server answers at all.
       - alert: ConclaveNoLeader
         expr: >-
@@ -158,7 +167,9 @@ groups:
 
       # Only servers with --backup-dir have these metrics. The age is +Inf until the first good backup.
       - alert: ConclaveBackupOverdue
-        expr: conclave_backup_age_seconds{job=~"conclave.*"} > 2 * conclave_backup_interval_seconds{job=~"conclave.*"} + 300
+        expr: >-
+          last_over_time(conclave_backup_age_seconds{job=~"conclave.*"}[5m])
+          > 2 * last_over_time(conclave_backup_interval_seconds{job=~"conclave.*"}[5m]) + 300
         for: 15m
         labels:
           severity: warning
@@ -245,7 +256,7 @@ groups:
           runbook_url: docs/operate/monitoring.md#conclavequeueworkersetaside
 
       - alert: ConclaveScheduleFailing
-        expr: max by (namespace, job, schedule) (conclave_schedule_failed_in_a_row{job=~"conclave.*"}) >= 2
+        expr: max by (cluster, namespace, job, schedule) (conclave_schedule_failed_in_a_row{job=~"conclave.*"}) >= 2
         labels:
           severity: warning
         annotations:
@@ -254,7 +265,7 @@ groups:
 
       # A frequent schedule skips a few runs whenever one takes longer than usual.
       - alert: ConclaveScheduleSkipping
-        expr: max by (namespace, job, schedule) (conclave_schedule_skipped_in_a_row{job=~"conclave.*"}) >= 3
+        expr: max by (cluster, namespace, job, schedule) (conclave_schedule_skipped_in_a_row{job=~"conclave.*"}) >= 3
         for: 15m
         labels:
           severity: warning

@@ -37,6 +37,21 @@ tests:
               summary: "No server of conclave reaches the member e."
               runbook_url: docs/operate/monitoring.md#conclaveservermissing
 
+  - name: A server keeps restarting, and another restarts once
+    interval: 1m
+    input_series:
+      - {series: 'up{job="conclave", instance="n1"}', values: 1 0 1 0 1 0 1 0 1}
+      - {series: 'up{job="conclave", instance="n2"}', values: 1 0 1x6}
+    alert_rule_test:
+      - {alertname: ConclaveServerFlapping, eval_time: 6m, exp_alerts: []}
+      - alertname: ConclaveServerFlapping
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, instance: n1}
+            exp_annotations:
+              summary: "The server n1 keeps going down."
+              runbook_url: docs/operate/monitoring.md#conclaveserverflapping
+
   - name: The leader in another Kubernetes cluster does not count
     interval: 1m
     input_series:
@@ -236,7 +251,7 @@ tests:
   - name: Backups stop on n1, n2 never makes one, and n3 needs five minutes for its first
     interval: 1m
     input_series:
-      - {series: 'conclave_backup_age_seconds{job="conclave", instance="n1"}', values: 7200+60x30}
+      - {series: 'conclave_backup_age_seconds{job="conclave", instance="n1"}', values: 7200+60x11 stale 7980+60x17}
       - {series: 'conclave_backup_age_seconds{job="conclave", instance="n2"}', values: Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf}
       - {series: 'conclave_backup_age_seconds{job="conclave", instance="n3"}', values: Inf Inf Inf Inf Inf 300+60x25}
       - {series: 'conclave_backup_interval_seconds{job="conclave", instance="n1"}', values: 3600x30}
