@@ -164,6 +164,12 @@ TEST_F(Neighbours, TheKeysOfWatchesCountUntilTheirStreamEnds) {
   EXPECT_FALSE(is_refused(watch("ann", "a/k")));
 }
 
+TEST_F(Neighbours, AWatchGetsItsBacklogInSmallPieces) {
+  for (int i = 0; i < 10; ++i) call_expecting_ok("ann", kPut, put_of("a/k", 40'000));
+  const auto stream = call("ann", kWatch, "create_request { key: 'a/k' start_revision: 1 }");
+  EXPECT_EQ(stream->sent.size(), 1U + 5U) << "its creation, and two revisions at a time";
+}
+
 TEST_F(Neighbours, LeakedStreamsEndButTheirRenewalsPass) {
   constexpr std::string_view kKeepAlive = "/etcdserverpb.Lease/LeaseKeepAlive";
   cluster_.service(server_id_).set_response_room(0);
