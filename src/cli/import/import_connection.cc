@@ -99,9 +99,7 @@ ImportConnection::ImportConnection(Side side, std::vector<Endpoint> endpoints,
 Outcome<> ImportConnection::log_in() {
   if (!login_) return {};
   const auto use_token = [this](const std::string& token) {
-    endpoints_.run_on_loop([&] {
-      for (size_t i = 0; i < endpoints_.size(); ++i) endpoints_.calls().channel(i).set_metadata("token", token);
-    });
+    endpoints_.run_on_loop([&] { endpoints_.calls().servers().set_metadata("token", token); });
   };
   use_token("");  // etcd refuses even a login that comes with an expired token.
   etcdserverpb::AuthenticateRequest request;

@@ -50,9 +50,7 @@ Outcome<bool> connect_as_root(ImportConnection& cluster) {
                                           "/etcdserverpb.Auth/AuthStatus", etcdserverpb::AuthStatusRequest()));
   if (!status.enabled()) {
     Endpoints& servers = cluster.endpoints();
-    servers.run_on_loop([&] {
-      for (size_t i = 0; i < servers.size(); ++i) servers.calls().channel(i).set_metadata("conclave-operator", "true");
-    });
+    servers.run_on_loop([&] { servers.calls().servers().set_metadata("conclave-operator", "true"); });
   }
   RETURN_IF_ERROR(cluster.revision());
   cluster.set_outage_timeout(kOutageTimeout);
