@@ -401,8 +401,12 @@ void UnaryCaller::send_request(const std::shared_ptr<Call>& call) {
     finish(call, std::move(answer));
   };
   // The request gets all the time that is left. leave_silent_servers() ends the attempt sooner unless it advances.
+  // But a small write has nothing to advance, and its server may answer by the deadline with what it is waiting for.
+  const bool is_small_write =
+      call->retry_policy == RetryPolicy::kIdempotentWrite && call->request.size() <= limits::kSmallBytesMax;
+  const Duration timeout = is_small_write ? std::min(left, call->attempt_timeout) : left;
   net::Channel& channel = channel_of(*call);
-  const auto start = [&] { channel.call(call->path, call->request, left, unless_left(call, on_end)); };
+  const auto start = [&] { channel.call(call->path, call->request, timeout, unless_left(call, on_end)); };
   call->history ? history_check_.within(*call->history, call->endpoint, channel, start) : start();
 }
 
