@@ -99,7 +99,8 @@ v1::ScheduleDescription describe_schedule(const SessionsBackend& backend, const 
   out.mutable_last_run()->set_state(state_of_last_run(backend.view(), progress));
   if (!definition.allows_overlap) {
     out.set_blocking_task(running_run_of(backend.view(), name, schedule));
-    if (out.blocking_task().empty() && would_overlap(backend.view(), definition, progress)) out.set_blocking_task(progress.last_task);
+    if (out.blocking_task().empty() && would_overlap(backend.view(), definition, progress))
+      out.set_blocking_task(progress.last_task);
   }
   out.set_is_closed(is_in_closed_namespace(backend.view(), name));
   if (!out.is_closed()) out.set_obstacle(obstacle_of(backend, definition));
