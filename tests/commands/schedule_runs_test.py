@@ -90,6 +90,7 @@ class Runs(shell.Shell):
         self.assertIn(f"expression '{RARELY}' (was '@every 1s'), another value", table)
         self.assertIn("because the run before was not finished (OVERLAP)", table)
         self.assertNotIn("secret", table)
+        self.assertIn("this schedule has other records", self.refusal("history", "s", "--kind", "task", code=FALSE))
 
     def test_permissions_hide_errors_and_are_not_taken_for_a_complete_answer(self) -> None:
         self.conclave("schedule", "create", "team/s", RARELY, "--queue", "q")

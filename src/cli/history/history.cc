@@ -121,6 +121,11 @@ class HistoryReader {
                        ", because they are recorded from feature level 9 on");
     }
     if (count > 0) return {};
+    if (!arguments_.json && names_a_schedule()) {
+      return failed(kNegativeResult, "nothing matches, but this schedule has other records",
+                    "A run that was missed is recorded later, so leave out --at and --until. Attempts and their "
+                    "workers are recorded under the queue.");
+    }
     return failed(kNegativeResult, arguments_.json ? "" : describe_no_match(page));
   }
 
@@ -154,6 +159,16 @@ class HistoryReader {
 
  private:
   [[nodiscard]] int64_t now_ms() { return cluster_.clock().wall_milliseconds(); }
+
+  [[nodiscard]] bool names_a_schedule() {
+    if (query_.name().empty()) return false;
+    v1::TimelineQuery probe;
+    probe.set_name(query_.name());
+    probe.set_kind("schedule");
+    probe.set_limit(1);
+    const Outcome<v1::TimelinePage> page = cluster_.read<v1::TimelinePage>(kTimelineQueryPath, probe);
+    return page && !page->records().empty() && page->records(0).name() == query_.name();
+  }
 
   Outcome<v1::TimelinePage> read_page() {
     Outcome<v1::TimelinePage> page = cluster_.read<v1::TimelinePage>(kTimelineQueryPath, query_);
@@ -235,7 +250,8 @@ Outcome<> run_history(const HistoryArguments& arguments) {
   if (const Result<void> zone = check_local_zone(); !zone && !arguments.json)
     return failed(kUsage, zone.error().message);
   if (arguments.since && arguments.until && arguments.until->last_ms < arguments.since->first_ms) {
-    return failed(kUsage, "--until is before --since");
+    return failed(kUsage, "--until is before --since",
+                  "A time of day that has not come yet means yesterday, unless 'today' precedes it.");
   }
   ASSIGN_OR_RETURN(Endpoints cluster, open_endpoints(arguments.common));
   if (arguments.since && arguments.since->first_ms > cluster.clock().wall_milliseconds() && !arguments.follow) {

@@ -174,7 +174,8 @@ std::optional<TypedTime> take_time_of_day(TimeScanner& text) {
     }
   }
   text.skip_spaces();
-  if (const bool is_afternoon = text.take("pm"); is_afternoon || text.take("am")) {
+  if (const bool is_afternoon = text.take("pm");
+      is_afternoon || (!text.rest().starts_with("america/") && text.take("am"))) {
     if (*hour == 0 || *hour > 12) return std::nullopt;
     hour = *hour % 12 + (is_afternoon ? 12 : 0);
   } else if (!has_minute || *hour > 23) {
@@ -324,6 +325,8 @@ Result<void> check_local_zone() {
 
 Result<TypedTime> parse_time(std::string_view typed, int64_t now_ms) {
   if (const Result<void> zone = check_local_zone(); !zone) return std::unexpected(zone.error());
+  // History prints this if it knows only the later end of a time.
+  if (typed.starts_with("before ")) typed.remove_prefix(typed.find(' ') + 1);
   // A schedule's run can have a note, as in "03:00 CEST (02:30 does not exist)".
   const size_t note = typed.find(" (");
   const bool has_note = note != std::string_view::npos && TimeScanner(typed.substr(note + 2)).number(2, 2);

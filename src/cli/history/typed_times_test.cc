@@ -68,9 +68,9 @@ TEST_F(TypedTimes, MayBeTheOutputOfDate) {
 
 TEST_F(TypedTimes, MayBeAnyThatWePrint) {
   set_zone("America/Chicago");
-  for (const char* typed :
-       {"Sun 2026-03-29 03:00 CEST", "Sun 2026-03-29 03:00 CEST (02:30 does not exist)", "Sun 2026-03-29 06:45 +0545",
-        "Sat 2026-03-28 22:00 -03", "2026-03-29 10:00 Asia/Tokyo", "2026-03-28 20:00"}) {
+  for (const char* typed : {"Sun 2026-03-29 03:00 CEST", "Sun 2026-03-29 03:00 CEST (02:30 does not exist)",
+                            "Sun 2026-03-29 06:45 +0545", "Sat 2026-03-28 22:00 -03", "2026-03-29 10:00 Asia/Tokyo",
+                            "2026-03-28 21:00 America/New_York", "before 2026-03-28 20:00", "2026-03-28 20:00"}) {
     EXPECT_EQ(read(typed), "2026-03-29T01:00:00.000Z +60000") << typed;
   }
   for (const char* typed : {"20260129T010000Z", "20260129-010000", "2026-01-29T01:00:00Z", "2026-01-28 19:00:00 CST"})
