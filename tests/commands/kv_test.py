@@ -43,6 +43,25 @@ class Keys(shell.Shell):
         self.conclave("kv", "put", "quiet", "after")
         watch.wait_for("after")
 
+    def test_the_watch_of_a_group_names_who_left_before_a_compaction(self):
+        server, = self.start_cluster().servers
+        lease = call(server.endpoint, "/v3/lease/grant", TTL=600)["ID"]
+        for member in "a", "b":
+            call(server.endpoint, "/v3/kv/put", key=encoded(f"g/{member}"), lease=lease)
+        watch = self.start("group", "watch", "g")
+        wait_until("it shows both", lambda: "+ b" in watch.output())
+        watch.process.send_signal(signal.SIGSTOP)
+        server.kill()
+        server.start()
+        wait_until("the server serves", server.healthy)
+        self.conclave("kv", "del", "g/a")
+        for _ in range(2):
+            revision = call(server.endpoint, "/v3/kv/put", key=encoded("busy"))["header"]["revision"]
+        call(server.endpoint, "/v3/kv/compaction", revision=revision)
+        watch.process.send_signal(signal.SIGCONT)
+        wait_until("it starts over", lambda: watch.output().count("+ b") == 2)
+        self.assertEqual(watch.output().splitlines(), ["+ a", "+ b", "- a", "+ b"])
+
     def test_a_benchmark_fills_exactly_its_keys(self):
         server, = self.start_cluster().servers
         self.conclave("bench", "kv", "--workload", "get", "--fill", "--keys", "12345", "--for", "100ms")

@@ -253,7 +253,7 @@ Failure Endpoints::explain_status(const Answer& answer) const {
                         at(answer.endpoint).text(), credentials->user),
             "Check --user and the password, which comes from --password-file, CONCLAVE_PASSWORD or the terminal."};
   }
-  if (credentials && answer.status.code == net::grpc_code::kDeadlineExceeded) {
+  if (credentials && answer.status.code == net::grpc_code::kDeadlineExceeded && !answer.was_arriving) {
     return {kUnavailable, fmt::format("{} ({})", text, client::kLoginDelayHint),
             "Nothing was changed. If a password was mistyped just now, wait or raise --timeout."};
   }

@@ -1,5 +1,6 @@
 // Implements `conclave group`, apart from the member in group_join.cc.
 #include <algorithm>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -98,7 +99,8 @@ int run_view(const Arguments& arguments) {
   });
 }
 
-void print_change(const client::GroupChange& change, bool json) {
+// `shown` has the members that the lines so far have left in the group.
+void print_change(const client::GroupChange& change, bool json, std::map<std::string, client::Member>& shown) {
   if (json) {
     print_json(Json::object({{"number", json_number(change.number)},
                              {"whole", change.whole},
@@ -110,9 +112,17 @@ void print_change(const client::GroupChange& change, bool json) {
       fmt::print("{} {}{}{}\n", what, escape_controls(member.name), member.value.empty() ? "" : " ",
                  escape_controls(member.value));
     };
-    for (const client::Member& member : change.left) line('-', member);
-    for (const client::Member& member : change.joined) line('+', member);
-    for (const client::Member& member : change.changed) line('=', member);
+    // A watch that starts over brings all members, and does not say who has left meanwhile.
+    std::map<std::string, client::Member> missing;
+    if (change.whole) missing.swap(shown);
+    for (const client::Member& member : change.joined) missing.erase(member.name);
+    for (const auto& [name, member] : missing) line('-', member);
+    for (const client::Member& member : change.left) {
+      shown.erase(member.name);
+      line('-', member);
+    }
+    for (const client::Member& member : change.joined) line('+', shown[member.name] = member);
+    for (const client::Member& member : change.changed) line('=', shown[member.name] = member);
   }
   std::fflush(stdout);
 }
@@ -120,13 +130,14 @@ void print_change(const client::GroupChange& change, bool json) {
 int run_watch(const Arguments& arguments) {
   const EventWaiter waiter;
   return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
+    std::map<std::string, client::Member> shown;
     std::mutex mutex;
     std::optional<client::Error> error;
     // Fail immediately if the cluster is unreachable. The watch alone would retry forever.
     if (const auto first = client.view_group(arguments.group); !first) return report_error(first.error());
     const client::GroupWatch watch = client.watch_group(arguments.group,
                                                         [&](const client::GroupChange& change) {
-                                                          print_change(change, arguments.json);
+                                                          print_change(change, arguments.json, shown);
                                                           // The reader of the output is gone.
                                                           if (std::ferror(stdout) != 0) waiter.notify();
                                                         },
