@@ -87,6 +87,11 @@ class Links(unittest.TestCase):
         self.assertGreater(len(links), 100)
         self.assertEqual(broken, [])
 
+    def test_the_index_of_the_internals_has_every_page(self):
+        index = manual_test.ROOT / "docs/internals/README.md"
+        missing = [path.name for path in index.parent.glob("*.md") if path != index and f"]({path.name})" not in index.read_text()]
+        self.assertEqual(missing, [])
+
     def test_what_releases_have_printed_still_leads_somewhere(self) -> None:
         lines = pathlib.Path(__file__).with_name("released_links.txt").read_text().splitlines()
         links = [line for line in lines if not line.startswith("#")]
