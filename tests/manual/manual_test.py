@@ -47,6 +47,15 @@ def search_path(scratch, go):
     return os.pathsep.join([str(ROOT / "build/release"), str(links), os.environ["PATH"]])
 
 
+def python_with_packages():
+    """Returns the folder of a python3 that has the packages of tools/lint/requirements.txt."""
+    done = subprocess.run([ROOT / "tools/python_tool.sh", "python3", "-c", "import sys; print(sys.executable)"],
+                          capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise Mismatch(f"the page's Python packages are missing: {done.stderr}")
+    return os.path.dirname(done.stdout.strip())
+
+
 def environment(path):
     inherited = {name: value for name, value in os.environ.items()
                  if not name.startswith(("CONCLAVE_", "ETCDCTL_")) and not name.lower().endswith("_proxy")}
@@ -92,7 +101,10 @@ def follow(page, files, show, go):
         if "packages" in page.options:
             for file in files.iterdir():
                 (directory / file.name).symlink_to(file)
-        terminal = Terminal(directory, scratch, {**environment(search_path(scratch, go)), "TMPDIR": scratch})
+        path = search_path(scratch, go)
+        if "Python packages" in page.options:
+            path = python_with_packages() + os.pathsep + path
+        terminal = Terminal(directory, scratch, {**environment(path), "TMPDIR": scratch})
         try:
             if "cluster" in page.options:
                 # In a subshell, so that the page's own jobs are numbered from 1.
