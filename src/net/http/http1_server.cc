@@ -42,11 +42,14 @@ class Http1Server final : public Protocol, private HttpResponder {
       REACHED(net_http1_requests_full);
       return refuse(503);
     }
-    // An upload earns time as it advances, but cannot save any up for a stall.
-    if (const Instant latest = loop_.now() + kHttpRequestTimeout; timeout_at_ < latest)
-      timeout_at_ = std::min(latest, timeout_at_ + time_on_slow_link(bytes.size()));
+    const size_t before_parsing = counted_input_bytes_;
     // Do not parse again until the whole body has arrived.
     if (!is_responding_ && input_.size() >= bytes_needed_) serve();
+    // An upload earns time as it advances, but cannot save any up for a stall. One that is mostly framing earns none.
+    const size_t framing =
+        before_parsing - std::min(before_parsing, input_.size() + current_request_.request.body.size());
+    if (const Instant latest = loop_.now() + kHttpRequestTimeout; timeout_at_ < latest && 2 * framing < bytes.size())
+      timeout_at_ = std::min(latest, timeout_at_ + time_on_slow_link(bytes.size() - framing));
   }
 
   void produce_output(std::string& out, size_t bytes_max) override {
