@@ -14,6 +14,7 @@ from operators import Operators, Upgrade
 from outages import Outages
 from prefetch import Prefetch
 from primitives import Primitives
+from refusals import Refusals
 from saved_settings import Settings
 from scenario import Judge
 from schedules import Schedules
@@ -25,8 +26,8 @@ from tls import Tls
 from harness import suite
 
 __all__ = ["Addresses", "Causes", "Choice", "CutOffServer", "Faults", "Histories", "Judge", "Keys", "Limits", "Links", "LongLinks", "Names",
-           "Operators", "Outages", "Path", "Prefetch", "Primitives", "Proxies", "Schedules", "Settings", "Sickness", "Streams", "Tls",
-           "Upgrade", "Watches"]
+           "Operators", "Outages", "Path", "Prefetch", "Primitives", "Proxies", "Refusals", "Schedules", "Settings", "Sickness", "Streams",
+           "Tls", "Upgrade", "Watches"]
 
 
 def main():
@@ -37,7 +38,7 @@ def main():
     parser.add_argument("--long-links", action="store_true", help="adds LongLinks, and has Links break at 50 offsets")
     suite.parse(parser)
     Sickness.leave_out_what_the_language_cannot_have()
-    for scenario in LongLinks, Outages, Path, Prefetch, Proxies, Streams:
+    for scenario in LongLinks, Outages, Path, Prefetch, Proxies, Refusals, Streams:
         scenario.leave_out_unless_it_applies()
     suite.main(parser)
 

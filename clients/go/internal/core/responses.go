@@ -3,6 +3,7 @@ package core
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"conclave.example/conclave/internal/clock"
 	"conclave.example/conclave/internal/limits"
@@ -60,7 +61,8 @@ func (o *Operations) onRefused(now clock.Instant, sequence uint64, reason, messa
 	if op == nil {
 		return
 	}
-	if op.attemptsInDoubt--; op == o.overtaken.release {
+	// A proxy's refusal is no answer: the release has not reached a server.
+	if op.attemptsInDoubt--; op == o.overtaken.release && !strings.HasPrefix(reason, "HTTP_") {
 		o.overtaken = overtaken{}
 	}
 	switch {

@@ -282,7 +282,8 @@ class Operations:
         if operation is None:
             return
         operation.attempts_in_doubt -= 1
-        if operation is self._overtaken:
+        # A proxy's refusal is no answer: the release has not reached a server.
+        if operation is self._overtaken and not reason.startswith("HTTP_"):
             self._overtaken = None
         if reason in _reasons.TRANSIENT or (operation.kind in GIVING_BACK and reason not in _reasons.NOTHING_TO_GIVE_BACK):
             self._retry_later(now, operation, reason, message)

@@ -145,7 +145,8 @@ class Session:
             if self.core.is_attached:
                 return NotApplied("TIMED_OUT", "the wait has timed out")
             return NotApplied(self._failover.reason(), self._failover.trouble())
-        if ended.outcome == "rejected" or (ended.reason == self.core.end_reason and ended.reason not in _reasons.ORDINARY_END):
+        is_session_refused = ended.reason == self.core.end_reason and ended.reason not in _reasons.ORDINARY_END
+        if ended.outcome == "rejected" or (is_session_refused and ended.outcome != "outcome unknown"):
             return Rejected(ended.reason, ended.message)
         kind = {"lost": Lost, "outcome unknown": Unknown}.get(ended.outcome, NotApplied)
         return kind(ended.reason, ended.message or self.core.end_message or "the wait was cancelled")

@@ -246,8 +246,8 @@ final class Session {
           ? new NotAppliedException("TIMED_OUT", "the wait has timed out")
           : new NotAppliedException(link.failover.reason(), link.failover.trouble());
     }
-    if (ended.outcome() == Outcome.REJECTED
-        || (ended.reason().equals(core.endReason()) && !Reasons.ORDINARY_END.contains(ended.reason()))) {
+    boolean isSessionRefused = ended.reason().equals(core.endReason()) && !Reasons.ORDINARY_END.contains(ended.reason());
+    if (ended.outcome() == Outcome.REJECTED || (isSessionRefused && ended.outcome() != Outcome.OUTCOME_UNKNOWN)) {
       return new RejectedException(ended.reason(), ended.message());
     }
     String message = !ended.message().isEmpty() ? ended.message() : core.hasEnded() ? core.endMessage() : "the wait was cancelled";

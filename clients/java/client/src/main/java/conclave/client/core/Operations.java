@@ -347,7 +347,8 @@ public final class Operations {
       return;
     }
     operation.attemptsInDoubt--;
-    if (operation == overtaken) {
+    // A proxy's refusal is no answer: the release has not reached a server.
+    if (operation == overtaken && !reason.startsWith("HTTP_")) {
       overtaken = null;
     }
     if (operation.parts != null && operation.attemptsInDoubt == 0) {

@@ -1,0 +1,46 @@
+"""A proxy that refuses requests with its own error page."""
+from scenario import SHORT_TTL, IsolatedScenario, language
+
+from harness.proxy import Proxy, as_it_comes, asks_for_http2
+
+
+class Refusals(IsolatedScenario):
+    MAY_FALL_BACK = True
+
+    @classmethod
+    def leave_out_unless_it_applies(cls):
+        """The C++ library does not speak HTTP/1.1."""
+        for name in list(vars(cls)):
+            if name.startswith("test_") and language() == "C++":
+                delattr(cls, name)
+
+    def setUp(self):
+        super().setUp()
+        self.own_cluster()
+
+    def proxy_that_forbids(self, is_forbidden):
+        """It speaks only HTTP/1.1, and answers the chosen requests itself."""
+        def pieces(source, is_request):
+            for data in as_it_comes(source, is_request):
+                if is_request and asks_for_http2(data):
+                    return
+                if is_request and is_forbidden(data):
+                    source.sendall(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+                    return
+                yield data
+
+        return self.enterContext(Proxy(self.cluster.servers, pieces=pieces))
+
+    def test_a_lock_is_freed_although_a_proxy_forbids_its_release(self):
+        proxy = self.proxy_that_forbids(lambda data: b"/v1/lock/release" in data)
+        driver = self.driver(endpoints=proxy.endpoint, ttl=SHORT_TTL)
+        driver.lock()
+        driver.expect("granted", name=self.name)
+        driver.unlock()
+        self.wait_for_claims(0)
+
+    def test_an_enqueue_stays_in_doubt_if_its_session_is_refused(self):
+        proxy = self.proxy_that_forbids(lambda _: not proxy.loses_response_to)
+        proxy.loses_response_to = b"/v1/queue/enqueue"
+        answer = self.driver(endpoints=proxy.endpoint, ttl=9).answer_to("enqueue", name="queue", task="t", value="v")
+        self.assertEqual(answer.get("kind"), "unknown", answer)
