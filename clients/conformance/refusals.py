@@ -18,26 +18,32 @@ class Refusals(IsolatedScenario):
         super().setUp()
         self.own_cluster()
 
-    def proxy_that_forbids(self, is_forbidden):
+    def proxy_that_forbids(self, is_forbidden, status=403):
         """It speaks only HTTP/1.1, and answers the chosen requests itself."""
         def pieces(source, is_request):
             for data in as_it_comes(source, is_request):
                 if is_request and asks_for_http2(data):
                     return
                 if is_request and is_forbidden(data):
-                    source.sendall(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+                    source.sendall(b"HTTP/1.1 %d Error\r\nContent-Length: 0\r\nConnection: close\r\n\r\n" % status)
                     return
                 yield data
 
         return self.enterContext(Proxy(self.cluster.servers, pieces=pieces))
 
-    def test_a_lock_is_freed_although_a_proxy_forbids_its_release(self):
-        proxy = self.proxy_that_forbids(lambda data: b"/v1/lock/release" in data)
+    def check_lock_is_freed(self, status):
+        proxy = self.proxy_that_forbids(lambda data: b"/v1/lock/release" in data, status)
         driver = self.driver(endpoints=proxy.endpoint, ttl=SHORT_TTL)
         driver.lock()
         driver.expect("granted", name=self.name)
         driver.unlock()
         self.wait_for_claims(0)
+
+    def test_a_lock_is_freed_although_a_proxy_forbids_its_release(self):
+        self.check_lock_is_freed(403)
+
+    def test_a_lock_is_freed_although_its_release_fails_at_a_proxy(self):
+        self.check_lock_is_freed(502)
 
     def test_an_enqueue_stays_in_doubt_if_its_session_is_refused(self):
         proxy = self.proxy_that_forbids(lambda _: not proxy.loses_response_to)

@@ -124,6 +124,10 @@ func (s *Session) OnRenewed(now, sentAt clock.Instant) {
 	if now >= s.SafeUntil {
 		s.State = Jeopardy
 	}
+	s.giveUpIfReleaseIsStuck(now)
+}
+
+func (s *Session) giveUpIfReleaseIsStuck(now clock.Instant) {
 	// Only expiry can free that claim. Closing would hand the others on before their work has stopped.
 	if s.isReleaseStuck(now, s.TTL) {
 		s.end(Expired, "JEOPARDY", "the session was given up, because a release got no answer for a whole TTL", false)
@@ -167,6 +171,10 @@ func (s *Session) OnEvent(now clock.Instant, event *wire.SessionResponse) {
 	case event.Attached != nil:
 		s.IsAttached, s.renewAt = true, now
 		s.reconcile(event.Attached)
+		// A release that fails again and again can cut off the answers to renewals that still reach the server.
+		if s.State == Jeopardy {
+			s.giveUpIfReleaseIsStuck(now)
+		}
 	case event.Ended != nil && event.Ended.Reason == "MOVED":
 		s.Attach(clock.Never) // The server ends the stream next, and the owner then chooses another one.
 	case event.Ended != nil && event.Ended.Reason == "TAKEN_OVER":

@@ -96,9 +96,12 @@ class SessionCore:
             # The TTL counts from the sending, because the server cannot have renewed the session any earlier.
             self.safe_until = max(self.safe_until, sent_at + self.ttl)
             self.state = "safe" if now < self.safe_until else "jeopardy"
-            # Only expiry can free that claim. Closing would hand the others on before their work has stopped.
-            if self.operations.is_release_stuck(now, self.ttl):
-                self._end("expired", "JEOPARDY", "the session was given up, because a release got no answer for a whole TTL")
+            self._give_up_if_release_is_stuck(now)
+
+    def _give_up_if_release_is_stuck(self, now: float) -> None:
+        # Only expiry can free that claim. Closing would hand the others on before their work has stopped.
+        if self.operations.is_release_stuck(now, self.ttl):
+            self._end("expired", "JEOPARDY", "the session was given up, because a release got no answer for a whole TTL")
 
     def on_renewal_refused(self, now: float, reason: str, message: str) -> None:
         if reason in _reasons.SESSION_END:
@@ -129,6 +132,9 @@ class SessionCore:
         if "attached" in response:
             self.is_attached, self._renew_at = True, now
             self.operations.reconcile(response["attached"])
+            # A release that fails again and again can cut off the answers to renewals that still reach the server.
+            if self.state == "jeopardy":
+                self._give_up_if_release_is_stuck(now)
         elif "ended" in response:
             reason = response["ended"].get("reason")
             if reason == "MOVED":

@@ -175,10 +175,14 @@ public final class SessionCore {
       double until = Math.max(safeUntil, sentAt + ttl);
       safeUntil = until;
       state = now < until ? State.SAFE : State.JEOPARDY;
-      // Only expiry can free that claim. Closing would hand the others on before their work has stopped.
-      if (operations.isReleaseStuck(now, ttl)) {
-        end(State.EXPIRED, "JEOPARDY", "the session was given up, because a release got no answer for a whole TTL", false);
-      }
+      giveUpIfReleaseIsStuck(now);
+    }
+  }
+
+  private void giveUpIfReleaseIsStuck(double now) {
+    // Only expiry can free that claim. Closing would hand the others on before their work has stopped.
+    if (operations.isReleaseStuck(now, ttl)) {
+      end(State.EXPIRED, "JEOPARDY", "the session was given up, because a release got no answer for a whole TTL", false);
     }
   }
 
@@ -234,6 +238,10 @@ public final class SessionCore {
       isAttached = true;
       renewAt = now;
       operations.reconcile(response.message("attached"));
+      // A release that fails again and again can cut off the answers to renewals that still reach the server.
+      if (state == State.JEOPARDY) {
+        giveUpIfReleaseIsStuck(now);
+      }
     } else if (response.has("ended")) {
       switch (response.message("ended").text("reason")) {
         case "MOVED" -> attach(POSITIVE_INFINITY); // The server ends the stream next, and the owner then chooses another one.
