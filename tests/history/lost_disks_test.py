@@ -137,7 +137,9 @@ class Status(Historian):
     def test_two_lost_disks_are_no_members(self):
         n1, n2, n3 = self.servers
         self.wipe(n2, n3)
-        # While n1 still leads, it would give the empty servers the beginning of a log.
+        # While n1 still leads, it would give the empty servers the beginning of a log. After a restart it cannot lead.
+        self.kill(n1)
+        self.start(n1)
         self.wait_finding("no_quorum", at=n1)
         self.start(n2, n3)
         self.wait_finding("data_lost", at=n2)
@@ -151,6 +153,7 @@ class Status(Historian):
         plan = self.offline("recover", "plan", *(server.data for server in self.servers))
         self.assertIn(f"The most advanced directory is {n1.data}", plan)
         self.assertIn("'n2' holds nothing", plan)
+        self.assertIn("found 1 of 3 voters", plan)
 
 
 class ARemovedServer(Historian):
