@@ -28,6 +28,15 @@ conclave_proto_library(conclave_native_proto
   conclave/client/etcd_subset conclave/v1/auth conclave/v1/cluster conclave/v1/election conclave/v1/endpoint
   conclave/v1/group conclave/v1/identity conclave/v1/lock conclave/v1/namespaces conclave/v1/pool conclave/v1/queue
   conclave/v1/schedule conclave/v1/session)
+# conclave/v1/methods.h gives each method's path and messages one name, so that the compiler checks every call.
+file(GLOB services CONFIGURE_DEPENDS conclave/v1/*.proto etcd/*.proto)
+add_custom_command(
+  OUTPUT ${CONCLAVE_PROTO_GEN}/conclave/v1/methods.h
+  COMMAND ${CMAKE_COMMAND} "-DFILES=${services}" -DOUTPUT=${CONCLAVE_PROTO_GEN}/conclave/v1/methods.h
+          -P ${CMAKE_CURRENT_SOURCE_DIR}/methods.cmake
+  DEPENDS methods.cmake ${services}
+  VERBATIM)
+target_sources(conclave_native_proto PRIVATE ${CONCLAVE_PROTO_GEN}/conclave/v1/methods.h)
 conclave_proto_library(conclave_ranges_proto conclave/client/etcd_ranges)
 if(PROJECT_IS_TOP_LEVEL)
   conclave_proto_library(conclave_proto
