@@ -100,6 +100,11 @@ def all_steps() -> Iterator[Step]:
     yield Step("fencing", "make fencing", ALL_CODE)
     yield Step("btrfs", "make btrfs", ALL_CODE)
     yield Step("arm64", "make arm64-test", ALL_CODE)
+    yield Step("hostile", "make hostile", ALL_CODE)
+    yield Step("endurance", "make endurance", ALL_CODE)
+    yield Step("machine", "make machine", ALL_CODE)
+    yield Step("power-cuts", "make power-cuts", ALL_CODE)
+    yield Step("pods", "make pods", ALL_CODE)
     yield Step("plain", "make plain", (*ALL_CODE, "bench/", "fuzz/"))
 
 

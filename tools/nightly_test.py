@@ -147,9 +147,20 @@ class Inputs(unittest.TestCase):
                 done = subprocess.run([*command.split(), "--dry-run"], cwd=nightly.ROOT, capture_output=True, text=True, check=False)
                 self.assertEqual(done.returncode, 0, done.stderr)
 
+    def test_the_table_for_contributors_has_every_folder_and_only_real_steps(self):
+        page = (nightly.ROOT / "CONTRIBUTING.md").read_text()
+        rows = [line.split("|")[1:3] for line in page[page.index("| a change in |"):].split("\n\n")[0].splitlines()[2:]]
+        named = {name for folders, _ in rows for name in re.findall(r"`(.*?)`", folders)}
+        files = subprocess.run(["git", "ls-files"], cwd=nightly.ROOT, capture_output=True, text=True, check=True).stdout.splitlines()
+        folders = {found[1] for file in files if (found := re.match(r"(src/\w+|(?!src/)\w+)/", file))}
+        self.assertEqual(folders - named, set())
+        steps = [step.name for step in nightly.all_steps()]
+        for name in " ".join(re.findall(r"`([a-z].*?)`", " ".join(only for _, only in rows))).split():
+            self.assertTrue(any(step.startswith(name) for step in steps), name)
+
     def test_the_workflow_runs_every_step_once(self):
         workflow = (nightly.ROOT / ".github/workflows/nightly.yml").read_text()
-        names = re.search(r"only: \[(.*)\]", workflow)[1].replace(",", " ").split()
+        names = re.search(r"only: \[([^]]*)\]", workflow)[1].replace(",", " ").split()
         for step in nightly.all_steps():
             self.assertEqual(sum(step.name.startswith(name) for name in names), 1, step.name)
 

@@ -11,7 +11,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        only: [asan, tsan, planted, fuzz digests streams links plain tidy, tests kubernetes control-plane helm fencing, upgrade year btrfs arm64]
+        only: [asan, tsan, planted, fuzz digests streams links plain tidy, tests kubernetes control-plane helm fencing, upgrade year btrfs arm64,
+               hostile endurance, machine power-cuts pods]
     timeout-minutes: 360
     runs-on: ubuntu-24.04
     container:
@@ -34,7 +35,7 @@ jobs:
         with:
           node-version: 20
       - uses: mamba-org/setup-micromamba@v3
-        if: contains(matrix.only, 'control-plane')
+        if: contains(matrix.only, 'control-plane') || contains(matrix.only, 'pods')
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
