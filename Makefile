@@ -11,9 +11,9 @@ ROUNDS ?= 5
 REQUESTS ?= 200000
 SEED ?= 1
 
-.PHONY: help setup build package test nightly interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks bench fuzz asan tsan \
-  tidy format btrfs plain arm64-test planted digests differential kubernetes control-plane helm streams links year fencing endurance \
-  machine pods power-cuts clean
+.PHONY: help setup build package server-packages test nightly interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks \
+  bench fuzz asan tsan tidy format btrfs plain planted digests differential kubernetes control-plane helm streams links year fencing \
+  endurance machine pods power-cuts clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
 define release
@@ -23,33 +23,55 @@ cmake --build build/release -j $(JOBS) --target $(2)
 endef
 
 help:
-	@sed -n 's/^## //p' Makefile
+	@sed -n 's/^## \?//p' Makefile
 
-## make setup     install all that any target needs (packages by apt); does nothing where nothing is missing
-setup:
-	@tools/setup.sh
-
+## Every day:
 ## make build     the server and the C++ client, in build/release/; also the tests, once ./test has run there
 build:
 	@tools/setup.sh server
 	@[ -f build/release/build.ninja ] || tools/configure.sh release -DCONCLAVE_TESTS=OFF
 	cmake --build build/release -j $(JOBS)
 
-## make package   a static binary as a tarball, a .deb and an OCI image, in build/release/dist/; with ARCH=arm64 in build/arm64/dist/
-##                PROFILED=1 builds twice, for a faster server, into build/profiled/dist/
-package: ARCH =
-package:
-	@tools/package/build_packages.sh $(ARCH)
-
 ## make test      the short tests; the same as ./test
 test:
 	@./test
 
+## make demo      the main job in front of you: three servers, a lock, a leader killed; the same as ./demo
+demo:
+	@./demo
+
+## make format    clang-format in place
+format:
+	@tools/setup.sh lint
+	@git ls-files -co --exclude-standard '*.cc' '*.h' | xargs clang-format-19 -i
+
 ## make nightly   the nightly tests, sanitizers, planted bugs, fuzzing, upgrades, Kubernetes and more, where a change can affect them
-##                FOR=1h ends in time, and ONLY=asan chooses steps
+##                FOR=1h ends in time, and ONLY=asan chooses steps; CONTRIBUTING.md says which a folder needs
 nightly:
 	@tools/nightly.py $(if $(FOR),--for $(FOR)) $(ONLY)
 
+## make package   all that users install, in build/release/dist/: the server as a tarball, a .deb and an OCI image, and the libraries
+##                ARCH=arm64 builds into build/arm64/dist/; PROFILED=1 builds twice, for a faster server, into build/profiled/dist/
+package server-packages: ARCH =
+package:
+	@tools/package/build_packages.sh --with-libraries $(ARCH)
+
+##
+## Now and then:
+## make server-packages  the same as `make package` without the libraries, so it needs no JDK
+server-packages:
+	@tools/package/build_packages.sh $(ARCH)
+
+## make setup     install all that any target needs (packages by apt); does nothing where nothing is missing
+setup:
+	@tools/setup.sh
+
+## make clean     removes build/
+clean:
+	rm -rf build
+
+##
+## Single checks and measurements:
 ## make interop   other people's clients against real servers; part of ./test --all
 interop:
 	@./test --all -L interop
@@ -80,10 +102,6 @@ arm64-test: build
 	@tools/setup.sh test
 	@tools/package/build_packages.sh arm64
 	@tests/arm64/arm64_test.py
-
-## make demo      the main job in front of you: three servers, a lock, a leader killed; the same as ./demo
-demo:
-	@./demo
 
 ## make compare   beside etcd, ZooKeeper, RabbitMQ, Redis and a bare floor on this machine: ROUNDS=5; writes build/compare.json
 ##                then the libraries beside their peers, which WORKLOADS=libraries runs alone
@@ -137,15 +155,10 @@ asan tsan: setup
 	cd build/$@/$(FOLDER) && CONCLAVE_KEYSPACE_STEPS=50000 CONCLAVE_WAL_DAMAGES=2000 CONCLAVE_NODE_CRASH_STRIDE=10 \
 	  "$(CURDIR)/tools/sanitized.sh" ctest --output-on-failure --no-tests=error -j $(JOBS) $(CTEST)
 
-## make tidy      clang-format and clang-tidy on the C++ files that are new since the rule began, or since BASE
+## make tidy      clang-format and clang-tidy on the C++ files that were added after commit 207e9a1, or after BASE=COMMIT
 tidy:
 	$(call release,lint,conclave_proto conclave_ranges_proto)
 	@tools/lint_cpp.py $(if $(BASE),--since $(BASE))
-
-## make format    clang-format in place
-format:
-	@tools/setup.sh lint
-	@git ls-files -co --exclude-standard '*.cc' '*.h' | xargs clang-format-19 -i
 
 ## make btrfs     a server on a full btrfs disk; needs root, loop devices and a kernel with btrfs
 btrfs:
@@ -235,6 +248,3 @@ pods:
 	$(call release,pods,conclave)
 	@tools/package/build_packages.sh
 	@tests/machine/pods_test.py $(if $(ONLY),-k $(ONLY))
-
-clean:
-	rm -rf build

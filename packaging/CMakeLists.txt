@@ -29,6 +29,7 @@ install(FILES ${deploy}/alerts.yml DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave
 # The alerts link to the manual, and the manual to the examples.
 install(DIRECTORY ${PROJECT_SOURCE_DIR}/docs ${PROJECT_SOURCE_DIR}/examples DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server
   PATTERN __pycache__ EXCLUDE)
+install(FILES ${PROJECT_SOURCE_DIR}/clients/go/example_test.go DESTINATION ${CMAKE_INSTALL_DOCDIR}/clients/go COMPONENT server)
 install(FILES ${PROJECT_SOURCE_DIR}/README.md ${PROJECT_SOURCE_DIR}/CHANGELOG.md
   DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server)
 

@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """The clients, the manifests, the manual and the changelog must state the version that CMakeLists.txt gives to the server.
 
-The C++ client and the packages take theirs from CMake, and a Go module states none.
+The C++ client and the packages take theirs from CMake, and a Go module has its own from a tag. The Go adapters require the module of
+the same release, so that their tags resolve.
 """
 import pathlib
 import re
@@ -10,17 +11,22 @@ import unittest
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 NUMBER = r"(\d+\.\d+\.\d+)"
 MAVEN = rf"<artifactId>conclave[\w-]*</artifactId>\s*<version>{NUMBER}"
-FILE_OR_IMAGE = rf"\bconclave[-_:]{NUMBER}"
+GO_MODULE = rf"conclave\.example/conclave\S* v{NUMBER}"
+FILE_OR_IMAGE = rf"\bconclave(?:[-_]client)?[-_:]{NUMBER}"
 # Every file that a glob matches must state the version at least once.
 STATEMENTS = {
     "clients/python/pyproject.toml": rf'(?m)^version = "{NUMBER}"',
     "clients/java/pom.xml": MAVEN,
     "clients/java/*/pom.xml": MAVEN,
+    "clients/go/*/go.mod": GO_MODULE,
+    "tests/go/newest_client_go/go.mod": GO_MODULE,
     "bench/java/pom.xml": MAVEN,
     "deploy/helm/Chart.yaml": rf"(?m)^(?:version|appVersion): {NUMBER}",
     "deploy/kubernetes/kustomization.yaml": rf"newTag: {NUMBER}",
-    "docs/clients/java.md": rf"(?:<version>|conclave-client[-:]){NUMBER}",
-    "docs/clients/python.md": rf"conclave_client-{NUMBER}",
+    "docs/clients/go.md": rf"(?:conclave-|@v){NUMBER}",
+    "docs/clients/java.md": rf"(?:<version>|conclave-(?:client[-:])?){NUMBER}",
+    "docs/clients/python.md": rf"(?:conclave_client-|@v){NUMBER}",
+    "docs/operate/versions.md": rf"feature level \|\n.*\n\| {NUMBER}",
     "docs/operate/install.md": FILE_OR_IMAGE,
     "docs/operate/kubernetes.md": FILE_OR_IMAGE,
 }

@@ -7,7 +7,8 @@
 #   setup.sh lint         the linters for C++
 #   setup.sh [developer]  sanitizers, fuzzers and comparisons
 #
-# `setup.sh package [amd64|arm64]` is `server` plus what `make package` needs for that architecture.
+# `setup.sh package [amd64|arm64]` is `server` plus what the server's packages need for that architecture.
+# `setup.sh libraries` is only what the libraries' packages need. `make package` asks for both.
 # The purposes `fencing`, `kubernetes`, `machine` and `pods` add the databases, control plane, qemu and kubelet of the larger tests.
 #
 # The time zone rules are compiled in, so each purpose also upgrades tzdata if apt knows a newer one, and `package` asks for that.
@@ -18,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 usage() {
-  echo "usage: tools/setup.sh [server | test | all | lint | developer | fencing | kubernetes | machine | pods | package [amd64 | arm64]]" >&2
+  echo "usage: tools/setup.sh [server | test | all | lint | developer | fencing | kubernetes | machine | pods | libraries | package [amd64 | arm64]]" >&2
   exit 2
 }
 
@@ -83,8 +84,16 @@ for_test() {
   need_command man man-db
 }
 
+for_libraries() {
+  need_module tomllib python3 "Python 3.11 or newer, as /usr/bin/python3"
+  need_module ensurepip python3-venv "Python's venv and ensurepip"
+  need_command javac default-jdk-headless "a JDK"
+  need_command mvn maven Maven
+}
+
 for_all() {
   for_test
+  for_libraries
   need_header benchmark/benchmark.h libbenchmark-dev "Google Benchmark"
   need_command spin spin "the model checker Spin"
   need_command mkfs.btrfs btrfs-progs
@@ -100,8 +109,6 @@ for_all() {
   need_command grpc_cpp_plugin protobuf-compiler-grpc
   need_command node nodejs Node.js
   need_command npm npm
-  need_command javac default-jdk-headless "a JDK"
-  need_command mvn maven Maven
   need_command chromium chromium Chromium
   # What checks the packages, in tests/packages. Installing systemd starts nothing and does not make it the init system.
   need_command lintian lintian
@@ -300,7 +307,9 @@ show_progress() {
 
 purpose=${1:-developer}
 case $purpose:$# in
-  server:1 | test:1 | all:1 | lint:1 | developer:[01] | fencing:1 | kubernetes:1 | machine:1 | pods:1 | package:[12]) "for_$purpose" "${@:2}" ;;
+  server:1 | test:1 | all:1 | lint:1 | developer:[01] | fencing:1 | kubernetes:1 | machine:1 | pods:1 | libraries:1 | package:[12])
+    "for_$purpose" "${@:2}"
+    ;;
   *) usage ;;
 esac
 if [ ${#missing[@]} -gt 0 ]; then

@@ -109,6 +109,12 @@ class Setup(unittest.TestCase):
         self.assertEqual(self.installed_for("package", "arm64"), set())
         self.assertEqual(self.installed_for("package", "amd64"), {"g++-x86-64-linux-gnu", "qemu-user"})
 
+    def test_only_the_packages_of_the_libraries_need_a_jdk(self):
+        self.assertLessEqual({"default-jdk-headless", "maven"}, self.installed_for("libraries"))
+        self.assertNotIn("g++", self.installed())
+        for arguments in ["package"], ["package", "arm64"], ["machine"], ["pods"]:
+            self.assertFalse(HEAVY & self.installed_for(*arguments), arguments)
+
     def test_with_nothing_missing_apt_is_not_called(self):
         self.have_all_for_the_server_but("nothing.h")
         self.assertEqual(self.run_setup("server"), "")

@@ -17,7 +17,8 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --system --add safe.directory "$PWD"
-      - run: tools/package/build_packages.sh ${{ matrix.architecture }}
+      # The libraries are the same for both architectures, so one job builds them.
+      - run: tools/package/build_packages.sh ${{ matrix.architecture == 'amd64' && '--with-libraries' || '' }} ${{ matrix.architecture }}
         env:
           PROFILED: ${{ matrix.architecture == 'amd64' && '1' || '0' }}
       - uses: actions/upload-artifact@v7

@@ -3,7 +3,7 @@ if(CONCLAVE_SANITIZE OR CONCLAVE_FUZZ)
   return()
 endif()
 set(server --conclave $<TARGET_FILE:conclave>)
-add_test(NAME go_client.library COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/client_test.py ${server} Library)
+add_test(NAME go_client.library COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/client_test.py ${server} Library NewProject)
 add_test(NAME go_client.conformance COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/client_test.py ${server} Conformance)
 # Compiling client-go takes minutes, so `make kubernetes` tests its adapter.
 add_test(NAME go_client.adapters COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/adapters_test.py ${server} Gocron)

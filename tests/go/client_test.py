@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """The Go client: its own tests, its checkers, other systems, and a project outside the checkout."""
+import json
 import os
 import pathlib
 import re
@@ -33,28 +34,53 @@ class Library(unittest.TestCase):
         for system, architecture in ("darwin", "arm64"), ("windows", "amd64"):
             go(CLIENT, "build", "-gcflags=all=-N -l -dwarf=false", ".", "./conclavetest", GOOS=system, GOARCH=architecture)
 
-    def test_a_new_project_takes_it_from_git_and_runs_the_first_example(self):
-        page = (ROOT / "docs/clients/go.md").read_text()
-        directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
-        repository, project = directory / "conclave.git", directory / "project"
-        shutil.copytree(CLIENT, repository / "clients/go")
-        for command in "init -q -b main", "add .", "-c user.name=test -c user.email=test@example.com commit -q -m test":
-            subprocess.run(["git", *command.split()], cwd=repository, check=True)
-        project.mkdir()
-        (project / "main.go").write_text(re.search(r"```go\n(.*?)```", page, re.S)[1])
-        session = re.search(r"```console\n(.*?)```", page, re.S)[1].splitlines()
-        # Git reads the page's address from the local repository, and may use nothing but files.
-        (directory / "gitconfig").write_text(f'[url "file://{repository}"]\ninsteadOf = https://git.example.com/conclave\n'
-                                             '[protocol]\nallow = never\n[protocol "file"]\nallow = always\n')
-        variables = environment(CLIENT, GIT_CONFIG_GLOBAL=str(directory / "gitconfig"), GOPROXY="off",
-                                GOMODCACHE=str(directory / "modules"), GOFLAGS="-modcacherw")
-        with cluster.make(suite.OPTIONS, 1) as servers:
-            done = subprocess.run(["bash", "-ec", "\n".join(line[2:] for line in session if line.startswith("$ "))], cwd=project,
-                                  env={**variables, "CONCLAVE_ENDPOINTS": servers.endpoints}, capture_output=True, text=True,
-                                  timeout=600, check=False)
+
+class NewProject(unittest.TestCase):
+    """Follows docs/clients/go.md with the files of `make package`."""
+
+    PAGE = (ROOT / "docs/clients/go.md").read_text()
+
+    def setUp(self) -> None:
+        self.directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.project = self.directory / "project"
+        subprocess.run([sys.executable, "-B", ROOT / "tools/package/libraries.py", "--only", "go", self.project], check=True, timeout=60)
+        (self.project / "main.go").write_text(re.findall(r"```go\n(.*?)```", self.PAGE, re.S)[0])
+        self.from_archive, self.from_tag = re.findall(r"```console\n(.*?)```", self.PAGE, re.S)
+        # Git reads the page's address from a local repository, and may use nothing but files.
+        (self.directory / "gitconfig").write_text(
+            f'[url "file://{self.directory}/conclave.git"]\ninsteadOf = https://git.example.com/conclave\n'
+            '[protocol]\nallow = never\n[protocol "file"]\nallow = always\n[user]\nname = test\nemail = test@example.com\n')
+        self.variables = environment(CLIENT, GIT_CONFIG_GLOBAL=str(self.directory / "gitconfig"), GOPROXY="off",
+                                     GOMODCACHE=str(self.directory / "modules"), GOFLAGS="-modcacherw")
+
+    def shell(self, commands: str, directory: pathlib.Path, **more: str) -> str:
+        done = subprocess.run(["bash", "-ec", commands], cwd=directory, env={**self.variables, **more}, capture_output=True, text=True,
+                              timeout=600, check=False)
         self.assertEqual(done.returncode, 0, done.stderr)
-        self.assertEqual(re.sub(r"\d+", "N", done.stdout), re.sub(r"\d+", "N", session[-1]) + "\n")
-        self.assertEqual(len((project / "go.sum").read_text().splitlines()), 2, "it has no dependencies")
+        return done.stdout
+
+    def follow(self, session: str) -> None:
+        *commands, shown = session.splitlines()
+        with cluster.make(suite.OPTIONS, 1) as servers:
+            output = self.shell("\n".join(line.removeprefix("$ ") for line in commands), self.project, CONCLAVE_ENDPOINTS=servers.endpoints)
+        self.assertEqual(re.sub(r"\d+", "N", output), re.sub(r"\d+", "N", shown) + "\n")
+
+    def test_it_takes_the_module_from_the_archive(self) -> None:
+        self.shell("sha256sum --check --strict SHA256SUMS", self.project)
+        self.follow(self.from_archive)
+
+    def test_it_takes_each_module_from_its_tag(self) -> None:
+        (steps,) = self.project.glob("*-tags.txt")
+        version = "v" + steps.name.split("-")[1]
+        shutil.copytree(CLIENT, self.directory / "clone/clients/go")
+        self.shell(f"""git init -q --bare ../conclave.git; git init -q; git remote add origin ../conclave.git
+                       git add .; git commit -q -m test; git tag -a -m test {version}; sh -e {steps}""", self.directory / "clone")
+        self.follow(self.from_tag)
+        self.assertEqual(len((self.project / "go.sum").read_text().splitlines()), 2, "it has no dependencies")
+        for adapter in "kubelock", "gocronlock":
+            found = json.loads(self.shell(f"go mod download -json git.example.com/conclave.git/clients/go/{adapter}@{version}",
+                                          self.directory, GOPRIVATE="git.example.com"))
+            self.assertIn(f"conclave.example/conclave {version}\n", pathlib.Path(found["GoMod"]).read_text())
 
 
 class Conformance(unittest.TestCase):

@@ -1,9 +1,10 @@
 #!/usr/bin/python3
-"""A project outside the checkout takes the jars from the local Maven repository, and runs the programs of docs/clients/java.md."""
+"""A project outside the checkout installs the jars of `make package`, and runs the programs of docs/clients/java.md."""
 import os
 import pathlib
 import re
 import subprocess
+import sys
 import tempfile
 import unittest
 import zipfile
@@ -77,8 +78,22 @@ def pom(dependencies):
 
 
 class Outside(suite.Clustered, unittest.TestCase):
+    @classmethod
+    def setUpClass(cls) -> None:
+        """Follows the page in a new home. Its Maven repository shares the downloads of the real one, but none of our own jars."""
+        super().setUpClass()
+        home = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        cls.packages, cls.repository = home / "dist", home / ".m2/repository"
+        subprocess.run([sys.executable, "-B", ROOT / "tools/package/libraries.py", "--only", "java", cls.packages], check=True, timeout=900)
+        subprocess.run(["bash", "-ec", blocks("console")[0].replace("$ ", "")], cwd=cls.packages, env={**os.environ, "HOME": str(home)},
+                       check=True, timeout=60)
+        for folder in pathlib.Path.home().glob(".m2/repository/*"):
+            if folder.name != "conclave":
+                (cls.repository / folder.name).symlink_to(folder)
+
     def run_in(self, project, *command):
-        environment = {**os.environ, "CONCLAVE_BINARY": os.path.abspath(suite.OPTIONS.conclave), "MAVEN_OPTS": "-XX:TieredStopAtLevel=1",
+        environment = {**os.environ, "CONCLAVE_BINARY": os.path.abspath(suite.OPTIONS.conclave),
+                       "MAVEN_OPTS": f"-XX:TieredStopAtLevel=1 -Dmaven.repo.local={self.repository}",
                        "CONCLAVE_ENDPOINTS": self.cluster.endpoints}
         done = subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True, timeout=900, check=False)
         self.assertEqual(done.returncode, 0, done.stdout[-5000:] + done.stderr)
@@ -97,8 +112,8 @@ class Outside(suite.Clustered, unittest.TestCase):
         self.assertEqual([jar.name.rpartition("-")[0] for jar in (project / "target/dependency").iterdir()], ["conclave-client"])
         with zipfile.ZipFile(next((project / "target/dependency").iterdir())) as jar:
             self.assertEqual(jar.read("META-INF/LICENSE"), (ROOT / "LICENSE").read_bytes())
-        # The second run uses the jar as a module.
-        for run, flags in enumerate((["-cp", "target/classes:target/dependency/*"],
+        # The first run takes the packages' single jars, and the second uses Maven's as a module.
+        for run, flags in enumerate((["-cp", f"target/classes:{self.packages}/*"],
                                      ["-cp", "target/classes", "-p", "target/dependency", "--add-modules", "conclave.client"]), 1):
             self.assertRegex(self.run_in(project, "java", *flags, "Counter"), rf"^run {run} with token \d+\n$")
 

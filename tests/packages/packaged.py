@@ -24,7 +24,8 @@ def run(*command, **more):
 
 
 def package(suffix):
-    (found,) = (OPTIONS.build / "dist").glob(f"*{suffix}")
+    """One of the server's packages. Those of the libraries name no architecture."""
+    (found,) = (OPTIONS.build / "dist").glob(f"*[-_]a[mr][dm]64{suffix}")
     return found
 
 

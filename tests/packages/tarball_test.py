@@ -41,7 +41,7 @@ class Contents(packaged.Case):
                      "share/conclave/alerts.yml", "share/conclave/dashboard.json", "share/conclave/kubernetes/kustomization.yaml",
                      "share/conclave/helm/Chart.yaml", "share/conclave/helm/alerts.yml", "share/conclave/proxies/haproxy.cfg",
                      "share/doc/conclave/docs/operate/monitoring.md", "share/doc/conclave/licences/conclave.txt",
-                     "share/doc/conclave/examples/fencing/postgresql.sql"):
+                     "share/doc/conclave/examples/fencing/postgresql.sql", "share/doc/conclave/clients/go/example_test.go"):
             self.assertGreater((tree / path).stat().st_size, 0, path)
 
     def test_each_library_has_its_licence(self):

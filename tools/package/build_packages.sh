@@ -1,8 +1,17 @@
 #!/usr/bin/env bash
 # What `make package [ARCH=amd64|arm64]` runs. The packages for this machine's architecture go to build/release/dist/, and
 # those for another one to build/ARCH/dist/. With PROFILED=1 they have profile-guided optimisation, and go to build/profiled/dist/.
+#
+#   build_packages.sh [--with-libraries] [ARCH]
+#
+# Without that flag it writes only the server's packages, as `make server-packages` does, and needs no JDK.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+with_libraries=false
+if [ "${1:-}" = --with-libraries ]; then
+  with_libraries=true
+  shift
+fi
 architecture=${1:-}
 case $architecture in
   "") processor=$(uname -m) ;;
@@ -16,6 +25,7 @@ if [ "$profiled" != 0 ] && [ "$processor" != "$(uname -m)" ]; then
   exit 2
 fi
 tools/setup.sh package "$architecture"
+if $with_libraries; then tools/setup.sh libraries; fi
 
 if [ "$profiled" != 0 ]; then
   build=build/profiled
@@ -33,3 +43,4 @@ fi
 # Ninja does not notice when one of the system's archives is updated, and the packages must have the versions that they list.
 rm -f "$build/conclave-static"
 cmake --build "$build" -j "${JOBS:-$(nproc)}" --target packages
+if $with_libraries; then /usr/bin/python3 -B tools/package/libraries.py "$build/dist"; fi

@@ -1,10 +1,9 @@
 #!/usr/bin/python3
 """Writes the tarball, the Debian package, the image and their checksums to dist/ in the build directory.
 
-All three contain the same static binary. `make package` builds it and runs this.
+All three contain the same static binary. `make package` builds it and runs this, and then libraries.py.
 """
 import argparse
-import hashlib
 import os
 import pathlib
 import shutil
@@ -12,6 +11,7 @@ import subprocess
 import tempfile
 
 import archives
+import checksums
 import deb
 import image
 import licences
@@ -35,8 +35,7 @@ def write_packages(tree: pathlib.Path, version: str, directory: pathlib.Path) ->
     (directory / f"{name}.tar.gz").write_bytes(archives.compress(tarball.to_bytes()))
     deb.write(tree, version, architecture, directory / f"conclave_{version}_{architecture}.deb")
     image.write(tree, version, directory / f"{name}.oci.tar")
-    sums = [f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in sorted(directory.iterdir())]
-    (directory / "SHA256SUMS").write_text("".join(sums))
+    checksums.write(directory)
 
 
 def main() -> None:

@@ -1,8 +1,10 @@
 """Runs the programs of the documents as they are written, in plain text and with TLS and access control."""
+import os
 import queue
 import re
 import subprocess
 import sys
+import zipfile
 from types import SimpleNamespace
 
 import pytest
@@ -98,10 +100,19 @@ def test_the_complete_programs(site):
 
 @pytest.fixture(scope="module")
 def installed(tmp_path_factory):
-    """Installs the committed package from its git URL into a new virtual environment."""
-    environment = tmp_path_factory.mktemp("environment")
-    subprocess.run([sys.executable, "-m", "venv", environment], check=True, timeout=300)
-    subprocess.run([environment / "bin/pip", "install", "-q", f"git+{ROOT.as_uri()}#subdirectory=clients/python"], check=True, timeout=300)
+    """Installs the wheel of `make package` as the page says. The git URL and the source package must give a wheel too."""
+    folder = tmp_path_factory.mktemp("packages")
+    subprocess.run([sys.executable, "-B", ROOT / "tools/package/libraries.py", "--only", "python", folder], check=True, timeout=600)
+    commands = re.search(r"```console\n(.*?)```", (ROOT / "docs/clients/python.md").read_text(), re.S)[1].replace("$ ", "")
+    subprocess.run(["bash", "-ec", commands], cwd=folder, env=os.environ | {"PYTHONPATH": ""}, check=True, timeout=300)
+    environment = folder / ".venv"
+    (wheel,), (source,) = folder.glob("*.whl"), folder.glob("*.tar.gz")
+    build = [environment / "bin/pip", "wheel", "-q", "-w"]
+    subprocess.run([*build, folder / "git", f"git+{ROOT.as_uri()}#subdirectory=clients/python"], check=True, timeout=300)
+    subprocess.run([*build, folder / "source", source], check=True, timeout=300)
+    assert (folder / "git" / wheel.name).exists()
+    with zipfile.ZipFile(wheel) as packaged, zipfile.ZipFile(folder / "source" / wheel.name) as rebuilt:
+        assert sorted(rebuilt.namelist()) == sorted(packaged.namelist())
     assert list(environment.glob("lib/*/site-packages/conclave/py.typed"))
     (licence,) = environment.glob("lib/*/site-packages/conclave_client-*.dist-info/licenses/LICENSE")
     assert licence.read_text() == (ROOT / "LICENSE").read_text()
