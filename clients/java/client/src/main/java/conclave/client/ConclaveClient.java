@@ -210,12 +210,12 @@ public final class ConclaveClient implements AutoCloseable {
 
   /** Enqueues the value exactly once in each period, however many processes call this with the same period and value. */
   public Worker every(Duration period, String queue, Bytes value) {
-    return every(period, queue, value, Schedule.defaultName(period, value));
+    return every(period, queue, value, PeriodicEnqueuer.defaultName(period, value));
   }
 
   /** Like {@link #every(Duration, String, Bytes)}, with a name that identifies the schedule even if the period or the value change. */
   public Worker every(Duration period, String queue, Bytes value, String name) {
-    return new Schedule(engine, period, queue, value, name).start();
+    return new PeriodicEnqueuer(engine, period, queue, value, name).start();
   }
 
   /** Returns the operators' calls for pools. */

@@ -41,6 +41,6 @@ class ArgumentsTest {
 
   @Test
   void aScheduleHasTheNameThatTheOtherClientsDerive() {
-    assertEquals("every-102dd533", Schedule.defaultName(Duration.ofMinutes(1), Bytes.of("é")));
+    assertEquals("every-102dd533", PeriodicEnqueuer.defaultName(Duration.ofMinutes(1), Bytes.of("é")));
   }
 }

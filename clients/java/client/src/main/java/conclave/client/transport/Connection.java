@@ -29,11 +29,11 @@ final class Connection implements Link.Owner {
   }
 
   private final Http http;
-  private final Pool pool;
+  private final ConnectionPool pool;
   private final Link link;
   private State state = State.OPENING;
   /** This is null while the connection is idle. */
-  private Pool.Lane lane;
+  private ConnectionPool.Lane lane;
   /** The exchanges have deadlines of their own. This one holds while none of them waits. */
   private double deadline;
 
@@ -47,7 +47,7 @@ final class Connection implements Link.Owner {
   /** This is null except while a large request has no response yet. */
   private Escort escort;
 
-  Connection(Http http, Pool pool, Pool.Lane lane, Link link) {
+  Connection(Http http, ConnectionPool pool, ConnectionPool.Lane lane, Link link) {
     this.http = http;
     this.pool = pool;
     this.lane = lane;
@@ -56,7 +56,7 @@ final class Connection implements Link.Owner {
     endBy(now() + http.settings.attemptTimeout());
   }
 
-  void send(Pool.Lane of, List<Exchange> taken) {
+  void send(ConnectionPool.Lane of, List<Exchange> taken) {
     state = State.BUSY;
     lane = of;
     deadline = Clock.NEVER;

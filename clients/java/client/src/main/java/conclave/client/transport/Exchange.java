@@ -49,7 +49,7 @@ final class Exchange implements Waiting.Pending<Exchange.Reply> {
   byte[] body;
   /** This is null until the request is sent. */
   Connection connection;
-  Pool.Lane lane;
+  ConnectionPool.Lane lane;
   /** The patience counts from this time. */
   double heardAt = begunAt;
 

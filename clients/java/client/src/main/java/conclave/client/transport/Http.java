@@ -56,7 +56,7 @@ final class Http {
 
   // Only the thread of the connections uses these.
   private final Set<Exchange> exchanges = new LinkedHashSet<>();
-  private final Map<Endpoint, Pool> pools = new HashMap<>();
+  private final Map<Endpoint, ConnectionPool> pools = new HashMap<>();
   private final Map<String, Host> hosts = new HashMap<>();
   private final Consumer<SelectionKey> onReady = Http::onReady;
   private final NoAnswer cutShort = new NoAnswer(DAMAGED);
@@ -340,8 +340,8 @@ final class Http {
     }
   }
 
-  private Pool newPool(Endpoint endpoint) {
-    return new Pool(this, endpoint, hostOf(endpoint));
+  private ConnectionPool newPool(Endpoint endpoint) {
+    return new ConnectionPool(this, endpoint, hostOf(endpoint));
   }
 
   private Host hostOf(Endpoint endpoint) {
@@ -360,7 +360,7 @@ final class Http {
         }
       }
     }
-    pools.values().forEach(Pool::advance);
+    pools.values().forEach(ConnectionPool::advance);
     streams.forEach(Duplex::advance);
   }
 
@@ -422,7 +422,7 @@ final class Http {
   /** This is repeated until it gets through. */
   private void dropEverything() throws IOException {
     awake();
-    pools.values().forEach(Pool::close);
+    pools.values().forEach(ConnectionPool::close);
     pools.clear();
     for (Duplex stream : streams) {
       stream.fail(cutShort);

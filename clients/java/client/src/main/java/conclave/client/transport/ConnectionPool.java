@@ -14,7 +14,7 @@ import java.util.Set;
  * The connections to one endpoint, and the exchanges that wait for them. An exchange goes at once if its lane has a connection to spare.
  * Otherwise it waits for one, and goes in a batch with those that have come meanwhile. Only the thread of the connections uses this.
  */
-final class Pool {
+final class ConnectionPool {
   /** Exchanges of one sort, which share a number of connections. */
   final class Lane {
     private final Deque<Exchange> waiting = new ArrayDeque<>();
@@ -51,7 +51,7 @@ final class Pool {
             idle.pop().send(this, taken);
           }
         } else if (busy + opening < limit && opening < (takesBatches() ? 1 : waiting.size())) {
-          Connection connection = new Connection(http, Pool.this, this, new Link(http, endpoint, host));
+          Connection connection = new Connection(http, ConnectionPool.this, this, new Link(http, endpoint, host));
           connections.add(connection);
           opening++;
           connection.advance();
@@ -110,7 +110,7 @@ final class Pool {
 
   private boolean wasReached;
 
-  Pool(Http http, Endpoint endpoint, Host host) {
+  ConnectionPool(Http http, Endpoint endpoint, Host host) {
     this.http = http;
     this.endpoint = endpoint;
     this.host = host;

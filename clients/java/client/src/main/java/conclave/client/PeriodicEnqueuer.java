@@ -9,7 +9,7 @@ import java.util.HexFormat;
 import java.util.List;
 
 /** Enqueues a task once in each period. */
-final class Schedule implements Engine.Activity {
+final class PeriodicEnqueuer implements Engine.Activity {
   /** The wall clock can jump, and the machine can be suspended, so a long sleep looks at the clock this often. */
   private static final long CLOCK_CHECK_MILLIS = 1000;
 
@@ -23,7 +23,7 @@ final class Schedule implements Engine.Activity {
   private Thread thread;
   private volatile boolean isStopped;
 
-  Schedule(Engine engine, Duration period, String queue, Bytes value, String name) {
+  PeriodicEnqueuer(Engine engine, Duration period, String queue, Bytes value, String name) {
     if (name.contains("/") || name.isEmpty() || Bytes.of(name).size() > Limits.SCHEDULE_NAME_BYTES_MAX) {
       throw new RejectedException("INVALID_NAME",
           "a schedule's name has 1 to " + Limits.SCHEDULE_NAME_BYTES_MAX + " bytes without slashes: '" + Checks.shorten(name, 60) + "'");
