@@ -46,6 +46,8 @@ SUBFOLDERS = {
     "node": ("storage", "common", "leases", "settings", "membership", "requests", "health"),
     "api": ("common", "admission", "gate", "call", "auth", "cluster", "etcd", "native", "namespaces", "timeline", "monitoring",
             "json"),
+    "cli": ("framework", "output", "process", "calls", "help", "kv", "import", "namespace", "restore", "history", "coordinate",
+            "operate", "dev", "bench"),
 }
 KNOWN = set(ALLOWED) | {"proto"}
 # The core: owns no clock, socket, thread or randomness of the world.

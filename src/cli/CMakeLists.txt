@@ -38,7 +38,8 @@ conclave_library(conclave_commands
     operate/archive.cc operate/diagnosis.cc operate/doctor.cc operate/etcd_flags.cc operate/init.cc operate/recover.cc
     operate/setting.cc operate/top.cc output/screen.cc
     operate/status.cc operate/backup_ages.cc operate/snapshot_output.cc operate/snapshot_sources.cc
-    kv/restore.cc kv/restore_calls.cc kv/restore_plan.cc kv/restore_progress.cc kv/restore_queue.cc kv/restore_report.cc
+    restore/restore.cc restore/restore_calls.cc restore/restore_plan.cc restore/restore_progress.cc
+    restore/restore_queue.cc restore/restore_report.cc
     operate/may_stop.cc operate/zone_rules.cc
     coordinate/schedule.cc coordinate/schedule_report.cc
   DEPENDS conclave_cli conclave_diagnosis conclave_mover conclave_server conclave_wal ZLIB::ZLIB

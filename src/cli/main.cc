@@ -14,8 +14,8 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include "cli/commands.h"
 #include "cli/framework/closest_match.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
 #include "cli/framework/failure.h"
 #include "cli/framework/password.h"
@@ -158,7 +158,7 @@ int main(int argc, char** argv) {
   conclave::cli::add_snapshot(top);
   conclave::cli::add_debug(top);
   conclave::cli::add_help(top);
-  top.attach_help_texts();
+  top.attach_help_texts(conclave::cli::help_footer, conclave::cli::help_heading);
   try {
     return flush_output(command_line.run(std::span(argv, static_cast<size_t>(argc))));
   } catch (const conclave::cli::UsageError& error) {

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "cli/framework/common.h"
+#include "cli/calls/endpoints.h"
 #include "cli/output/listing_format.h"
 #include "conclave/v1/session.pb.h"
 
@@ -32,7 +32,7 @@ struct Query {
 template <class Entry>
 struct ListResult {
   std::vector<Entry> entries;
-  bool has_more = false;  // Query::limit truncated the list
+  bool has_more = false;    // Query::limit truncated the list
   bool is_partial = false;  // the server says that the user may not see everything; see may_hide_names()
 };
 [[nodiscard]] Outcome<ListResult<v1::LockDescription>> list_locks(Endpoints& cluster, const Query& query);

@@ -329,4 +329,10 @@ Failure Endpoints::unparsable_response_failure(size_t endpoint) const {
   return {kInternal, fmt::format("{}: the answer could not be read", at(endpoint).text()), ""};
 }
 
+Outcome<Endpoints> open_endpoints(const ConnectionFlags& common) {
+  auto endpoints = load_endpoints(common);
+  if (!endpoints) return std::unexpected(usage_failure(endpoints.error()));
+  return Endpoints(std::move(*endpoints), common.timeout);
+}
+
 }  // namespace conclave::cli

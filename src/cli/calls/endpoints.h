@@ -16,6 +16,7 @@
 #include <google/protobuf/message_lite.h>
 
 #include "base/time.h"
+#include "cli/framework/common.h"
 #include "cli/framework/failure.h"
 #include "cli/framework/outcome.h"
 #include "client/transport/io.h"
@@ -27,14 +28,8 @@
 
 namespace conclave::cli {
 
-using net::Endpoint;
-using net::load_endpoints;
-using net::parse_endpoints;
-
 using RetryPolicy = client::UnaryCaller::RetryPolicy;
 using Answer = client::UnaryCaller::Answer;
-
-inline constexpr Duration kDefaultCallTimeout = std::chrono::seconds(5);
 
 // Describes a critical problem of the whole cluster in one line, or returns an empty string.
 [[nodiscard]] std::string describe_critical_finding(const std::optional<v1::StatusResponse>& view);
@@ -46,7 +41,7 @@ inline constexpr Duration kDefaultCallTimeout = std::chrono::seconds(5);
 // One thread creates and uses this object. The calls themselves run on an internal loop thread.
 class Endpoints {
  public:
-  // `timeout` is that of read() and write(). Most commands get their object from open_endpoints() (common.h).
+  // `timeout` is that of read() and write(). Most commands get their object from open_endpoints().
   explicit Endpoints(std::vector<Endpoint> endpoints, Duration timeout = kDefaultCallTimeout);
   Endpoints(Endpoints&&) = default;
   Endpoints(const Endpoints&) = delete;
@@ -131,5 +126,8 @@ class Endpoints {
   std::optional<Failure> view_access_failure_;
   std::weak_ptr<client::History> history_;
 };
+
+// Fails with kUsage if the flags are wrong. It connects only at the first call.
+[[nodiscard]] Outcome<Endpoints> open_endpoints(const ConnectionFlags& common);
 
 }  // namespace conclave::cli

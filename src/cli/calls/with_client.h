@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "cli/framework/common.h"
+#include "cli/calls/endpoints.h"
 #include "cli/framework/exit_code.h"
 #include "conclave/client.h"
 

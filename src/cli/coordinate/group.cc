@@ -12,8 +12,8 @@
 
 #include "base/bytes.h"
 #include "cli/calls/with_client.h"
-#include "cli/commands.h"
 #include "cli/coordinate/group_join.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/event_waiter.h"
 #include "cli/framework/exit_code.h"

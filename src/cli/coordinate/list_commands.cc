@@ -9,9 +9,9 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
-#include "cli/commands.h"
 #include "cli/coordinate/list_commands.h"
 #include "cli/coordinate/schedule_report.h"
+#include "cli/framework/commands.h"
 #include "cli/namespace/report.h"
 #include "cli/output/screen.h"
 #include "text/quoting.h"

@@ -6,8 +6,8 @@
 #include <utility>
 #include <vector>
 
-#include "cli/commands.h"
 #include "cli/coordinate/claim_command.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
 #include "server/ports/client_urls.h"
 

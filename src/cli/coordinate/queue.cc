@@ -10,9 +10,9 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
-#include "cli/commands.h"
 #include "cli/coordinate/queue_verbs.h"
 #include "cli/coordinate/queue_work.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/files.h"
 #include "cli/output/json.h"
 #include "text/durations.h"

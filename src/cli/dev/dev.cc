@@ -16,9 +16,9 @@
 #include <fmt/format.h>
 
 #include "cli/calls/endpoints.h"
-#include "cli/commands.h"
 #include "cli/dev/dev_cluster.h"
 #include "cli/dev/dev_faults.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/durations.h"
 #include "cli/framework/outcome.h"
 #include "cli/process/guardian.h"

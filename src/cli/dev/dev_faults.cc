@@ -7,8 +7,8 @@
 
 #include <fmt/format.h>
 
+#include "cli/calls/endpoints.h"
 #include "cli/dev/dev_control.h"
-#include "cli/framework/common.h"
 #include "cli/framework/durations.h"
 #include "cli/framework/outcome.h"
 #include "etcd/rpc.pb.h"

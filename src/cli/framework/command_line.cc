@@ -4,7 +4,6 @@
 
 #include <CLI/CLI.hpp>
 
-#include "cli/help/help_texts.h"
 #include "text/quantities.h"
 
 namespace conclave::cli {
@@ -54,12 +53,12 @@ CommandHelp describe_command(const CLI::App& app) {
   return help;
 }
 
-void attach_footers(CLI::App& app) {
+void attach_footers(CLI::App& app, std::string (*footer_of)(std::string_view)) {
   const std::string own = app.get_footer();
-  const std::string added = help_footer(path_of(app));
+  const std::string added = footer_of(path_of(app));
   app.footer(own.empty() || added.empty() ? own + added : own + "\n\n" + added);
   for (CLI::App* subcommand : app.get_subcommands(std::function<bool(CLI::App*)>(match_any_command))) {
-    attach_footers(*subcommand);
+    attach_footers(*subcommand, footer_of);
   }
 }
 
@@ -219,10 +218,11 @@ CommandHelp Command::describe() const {
   return describe_command(*app_);
 }
 
-void Command::attach_help_texts() const {
-  attach_footers(*app_);
+void Command::attach_help_texts(std::string (*footer_of)(std::string_view),
+                                std::string_view (*heading_of)(std::string_view)) const {
+  attach_footers(*app_, footer_of);
   for (CLI::App* subcommand : app_->get_subcommands(std::function<bool(CLI::App*)>(match_any_command))) {
-    subcommand->group(std::string(help_heading(subcommand->get_name())));
+    subcommand->group(std::string(heading_of(subcommand->get_name())));
   }
 }
 

@@ -10,9 +10,10 @@
 #include <span>
 #include <stdexcept>
 #include <string>
+#include <string_view>
 #include <vector>
 
-#include "cli/help/command_help.h"
+#include "cli/framework/command_help.h"
 
 namespace CLI {
 class App;
@@ -100,8 +101,9 @@ class Command {
 
   // Describes this command and all commands below it.
   [[nodiscard]] CommandHelp describe() const;
-  // Adds the examples and exit codes of help_texts.h to the help of all commands. Call it on the complete tree.
-  void attach_help_texts() const;
+  // Adds a footer to the help of each command, and lists the subcommands under headings. Call it on the complete tree.
+  void attach_help_texts(std::string (*footer_of)(std::string_view path),
+                         std::string_view (*heading_of)(std::string_view name)) const;
 
  private:
   friend class CommandLine;

@@ -125,12 +125,6 @@ Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common) {
   return endpoints;
 }
 
-Outcome<Endpoints> open_endpoints(const ConnectionFlags& common) {
-  auto endpoints = load_endpoints(common);
-  if (!endpoints) return std::unexpected(usage_failure(endpoints.error()));
-  return Endpoints(std::move(*endpoints), common.timeout);
-}
-
 void add_output_flag(const Command& verb, bool& json) {
   verb.add_parsed("-o,--output", "TEXT", "table or json",
                   [&json](const std::string& output) { json = output == "json"; });

@@ -6,12 +6,20 @@
 #include <string>
 #include <vector>
 
-#include "cli/calls/endpoints.h"
+#include "base/time.h"
 #include "cli/framework/command_line.h"
 #include "cli/framework/failure.h"
+#include "cli/framework/outcome.h"
+#include "net/endpoint.h"
 #include "text/sizes.h"
 
 namespace conclave::cli {
+
+using net::Endpoint;
+using net::load_endpoints;
+using net::parse_endpoints;
+
+inline constexpr Duration kDefaultCallTimeout = std::chrono::seconds(5);
 
 // The connection flags as typed. A flag that was not given is empty.
 struct ConnectionFlags {
@@ -30,8 +38,6 @@ void add_connection_flags(const Command& verb, ConnectionFlags& common);
 [[nodiscard]] std::string user_of(const ConnectionFlags& common);
 [[nodiscard]] net::TlsFiles tls_files(const ConnectionFlags& common);
 [[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common);
-// Fails with kUsage if the flags are wrong. It connects only at the first call.
-[[nodiscard]] Outcome<Endpoints> open_endpoints(const ConnectionFlags& common);
 // Adds -o and --output, which choose between a table and JSON.
 void add_output_flag(const Command& verb, bool& json);
 // Adds a flag that takes a duration. The current value of `target` is its default.

@@ -7,8 +7,8 @@
 #include <fmt/format.h>
 
 #include "base/json.h"
-#include "cli/commands.h"
 #include "cli/framework/closest_match.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/failure.h"
 #include "cli/help/completion.h"
 #include "cli/help/manual.h"

@@ -7,7 +7,7 @@
 #include <string_view>
 #include <vector>
 
-#include "cli/help/command_help.h"
+#include "cli/framework/command_help.h"
 
 namespace conclave::cli {
 

@@ -4,7 +4,7 @@
 #include <string>
 #include <string_view>
 
-#include "cli/help/command_help.h"
+#include "cli/framework/command_help.h"
 
 namespace conclave::cli {
 

@@ -11,7 +11,7 @@
 
 #include "base/bytes.h"
 #include "cli/calls/with_client.h"
-#include "cli/commands.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/common.h"
 #include "cli/history/history_output.h"
 #include "cli/history/typed_times.h"

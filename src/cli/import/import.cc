@@ -8,7 +8,7 @@
 
 #include <fmt/format.h>
 
-#include "cli/commands.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/common.h"
 #include "cli/import/import_changes.h"
 #include "cli/import/import_comparison.h"

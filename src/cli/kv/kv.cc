@@ -11,15 +11,14 @@
 
 #include <fmt/format.h>
 
+#include "cli/calls/endpoints.h"
 #include "cli/calls/prefix.h"
 #include "cli/calls/watch_feed.h"
-#include "cli/commands.h"
-#include "cli/framework/common.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/confirmation.h"
 #include "cli/framework/event_waiter.h"
 #include "cli/framework/exit_code.h"
 #include "cli/framework/files.h"
-#include "cli/kv/restore.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "etcd/rpc.pb.h"

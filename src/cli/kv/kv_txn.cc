@@ -7,8 +7,8 @@
 
 #include <fmt/format.h>
 
-#include "cli/commands.h"
-#include "cli/framework/common.h"
+#include "cli/calls/endpoints.h"
+#include "cli/framework/commands.h"
 #include "cli/output/json.h"
 #include "etcd/rpc.pb.h"
 

@@ -8,8 +8,8 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include "cli/commands.h"
-#include "cli/framework/common.h"
+#include "cli/calls/endpoints.h"
+#include "cli/framework/commands.h"
 #include "cli/output/json.h"
 #include "cli/output/listing_format.h"
 #include "cli/output/table.h"

@@ -10,8 +10,8 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
-#include "cli/commands.h"
-#include "cli/framework/common.h"
+#include "cli/calls/endpoints.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/confirmation.h"
 #include "cli/namespace/move_checks.h"
 #include "cli/namespace/old_move.h"

@@ -7,7 +7,7 @@
 #include <fmt/ranges.h>
 
 #include "base/bytes.h"
-#include "cli/commands.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/confirmation.h"
 #include "cli/namespace/old_move.h"
 #include "cli/namespace/other_access.h"

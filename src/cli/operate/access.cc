@@ -8,9 +8,9 @@
 
 #include "base/bytes.h"
 #include "base/reasons.h"
+#include "cli/calls/endpoints.h"
 #include "cli/calls/prefix.h"
-#include "cli/commands.h"
-#include "cli/framework/common.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
 #include "cli/framework/password.h"
 #include "cli/namespace/survey.h"

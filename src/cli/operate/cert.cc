@@ -10,7 +10,7 @@
 #include <memory>
 #include <system_error>
 
-#include "cli/commands.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/exit_code.h"
 #include "cli/framework/files.h"

@@ -10,7 +10,7 @@
 #include <fmt/format.h>
 
 #include "cli/calls/cluster_queries.h"
-#include "cli/commands.h"
+#include "cli/framework/commands.h"
 #include "cli/operate/archive.h"
 #include "cli/operate/diagnosis.h"
 #include "cli/output/json.h"

@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "cli/framework/common.h"
+#include "cli/calls/endpoints.h"
 
 namespace conclave::cli {
 

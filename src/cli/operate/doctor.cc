@@ -4,7 +4,7 @@
 
 #include <fmt/format.h>
 
-#include "cli/commands.h"
+#include "cli/framework/commands.h"
 #include "cli/operate/diagnosis.h"
 #include "diagnosis/examination.h"
 

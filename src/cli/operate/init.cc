@@ -7,8 +7,8 @@
 #include <fmt/format.h>
 
 #include "base/reasons.h"
-#include "cli/commands.h"
-#include "cli/framework/common.h"
+#include "cli/calls/endpoints.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
 #include "conclave/v1/cluster.pb.h"

@@ -4,7 +4,7 @@
 
 #include <fmt/format.h>
 
-#include "cli/commands.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"

@@ -12,7 +12,7 @@
 #include <fmt/ranges.h>
 
 #include "base/reasons.h"
-#include "cli/framework/common.h"
+#include "cli/calls/endpoints.h"
 #include "cli/framework/event_waiter.h"
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"

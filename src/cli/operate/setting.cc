@@ -5,8 +5,8 @@
 
 #include <fmt/format.h>
 
-#include "cli/commands.h"
-#include "cli/framework/common.h"
+#include "cli/calls/endpoints.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
 #include "cli/operate/may_stop.h"
 #include "cli/output/json.h"

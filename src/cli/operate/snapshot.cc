@@ -10,8 +10,8 @@
 
 #include <fmt/format.h>
 
-#include "cli/commands.h"
-#include "cli/framework/common.h"
+#include "cli/calls/endpoints.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
 #include "cli/operate/snapshot_output.h"
 #include "cli/operate/snapshot_sources.h"

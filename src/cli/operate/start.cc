@@ -7,7 +7,7 @@
 #include <memory>
 #include <thread>
 
-#include "cli/commands.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/config.h"
 #include "cli/framework/exit_code.h"

@@ -11,8 +11,8 @@
 #include <fmt/ranges.h>
 
 #include "base/reasons.h"
-#include "cli/commands.h"
-#include "cli/framework/common.h"
+#include "cli/calls/endpoints.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
 #include "cli/kv/kv_usage.h"
 #include "cli/operate/backup_ages.h"

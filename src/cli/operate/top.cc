@@ -7,7 +7,7 @@
 #include <fmt/format.h>
 
 #include "cli/calls/cluster_queries.h"
-#include "cli/commands.h"
+#include "cli/framework/commands.h"
 #include "cli/namespace/report.h"
 #include "cli/output/screen.h"
 #include "diagnosis/namespace_problems.h"

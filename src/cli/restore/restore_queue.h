@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "cli/kv/restore_plan.h"
+#include "cli/restore/restore_plan.h"
 #include "conclave/v1/identity.pb.h"
 
 namespace conclave::cli {

@@ -1,4 +1,4 @@
-#include "cli/kv/restore_queue.h"
+#include "cli/restore/restore_queue.h"
 
 #include <algorithm>
 #include <chrono>

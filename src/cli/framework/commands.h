@@ -1,4 +1,4 @@
-// The list of all commands. Each function declares its subcommands through Command (framework/command_line.h), and
+// The list of all commands. Each function declares its subcommands through Command (command_line.h), and
 // main.cc calls them. `after_dashes` has the unparsed words after "--".
 #pragma once
 
@@ -40,8 +40,9 @@ void add_inspect(const Command& top);
 void add_recover(const Command& top);
 // `conclave snapshot save|verify|restore` backs up and restores the cluster's state.
 void add_snapshot(const Command& top);
-// `conclave kv put|get|del|ls|watch` reads and writes keys.
+// `conclave kv put|get|del|ls|watch|restore` reads and writes keys. It calls add_kv_restore().
 void add_kv(const Command& top);
+void add_kv_restore(const Command& kv);
 // `conclave lock NAME [-- CMD ...]` holds a lock while a command runs. `before_dashes` has the words before "--".
 void add_lock(const Command& top, std::vector<std::string> after_dashes, std::vector<std::string> before_dashes);
 // `conclave group join|leave|view|watch|wait` manages group membership.

@@ -1,4 +1,4 @@
-#include "cli/kv/restore_report.h"
+#include "cli/restore/restore_report.h"
 
 #include <algorithm>
 #include <array>

@@ -1,4 +1,4 @@
-#include "cli/kv/restore_progress.h"
+#include "cli/restore/restore_progress.h"
 
 #include <algorithm>
 #include <sstream>

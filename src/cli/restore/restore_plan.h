@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
-#include "cli/kv/restore_calls.h"
-#include "cli/kv/restore_progress.h"
+#include "cli/restore/restore_calls.h"
+#include "cli/restore/restore_progress.h"
 #include "server/recovery/saved_keys.h"
 
 namespace conclave::cli {

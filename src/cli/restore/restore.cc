@@ -1,5 +1,4 @@
-#include "cli/kv/restore.h"
-
+// `conclave kv restore` brings the keys of one prefix back from a backup (docs/internals/commands.md).
 #include <algorithm>
 #include <cstdio>
 #include <deque>
@@ -11,11 +10,12 @@
 #include <fmt/format.h>
 
 #include "base/reasons.h"
-#include "cli/framework/common.h"
+#include "cli/calls/endpoints.h"
+#include "cli/framework/commands.h"
 #include "cli/framework/confirmation.h"
-#include "cli/kv/restore_queue.h"
-#include "cli/kv/restore_report.h"
 #include "cli/output/json.h"
+#include "cli/restore/restore_queue.h"
+#include "cli/restore/restore_report.h"
 #include "text/plural.h"
 
 namespace conclave::cli {

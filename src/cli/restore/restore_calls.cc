@@ -1,4 +1,4 @@
-#include "cli/kv/restore_calls.h"
+#include "cli/restore/restore_calls.h"
 
 #include <algorithm>
 #include <chrono>

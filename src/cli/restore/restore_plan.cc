@@ -1,4 +1,4 @@
-#include "cli/kv/restore_plan.h"
+#include "cli/restore/restore_plan.h"
 
 #include <algorithm>
 #include <utility>

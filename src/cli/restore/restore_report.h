@@ -4,7 +4,7 @@
 #include <string>
 
 #include "base/json.h"
-#include "cli/kv/restore_plan.h"
+#include "cli/restore/restore_plan.h"
 
 namespace conclave::cli {
 

@@ -9,7 +9,7 @@
 #include <string>
 #include <string_view>
 
-#include "cli/kv/restore_calls.h"
+#include "cli/restore/restore_calls.h"
 
 namespace conclave::cli {
 
