@@ -12,7 +12,7 @@ conclave_library(conclave_cli
 conclave_library(conclave_load_generator
   SOURCES bench/bench.cc bench/bench_loads.cc bench/bench_queue.cc bench/bench_sessions.cc bench/histogram.cc
   DEPENDS conclave_cli
-  BATCHED PRIVATE_NAMES kPutPath kSessionPath kTxnPath APART bench/bench.cc)
+  BATCHED APART bench/bench.cc)
 conclave_test(cli_test
   SOURCES bench/histogram_test.cc cli_test.cc framework/config_test.cc process/process_test.cc
   DEPENDS conclave_load_generator

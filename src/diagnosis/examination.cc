@@ -6,6 +6,7 @@
 
 #include <fmt/format.h>
 
+#include "conclave/v1/methods.h"
 #include "diagnosis/namespace_problems.h"
 #include "diagnosis/schedule_problems.h"
 #include "diagnosis/session_problems.h"
@@ -55,19 +56,19 @@ Problem not_checked(std::string_view what, std::string_view message, std::string
 std::string_view Examination::Call::path() const {
   switch (kind) {
     case CallKind::kListLocks:
-      return "/conclave.v1.Locks/List";
+      return rpc::locks::kList.path;
     case CallKind::kDescribeLock:
-      return "/conclave.v1.Locks/Describe";
+      return rpc::locks::kDescribe.path;
     case CallKind::kListPools:
-      return "/conclave.v1.Pools/List";
+      return rpc::pools::kList.path;
     case CallKind::kDescribePool:
-      return "/conclave.v1.Pools/Describe";
+      return rpc::pools::kDescribe.path;
     case CallKind::kListQueues:
-      return "/conclave.v1.Queues/List";
+      return rpc::queues::kList.path;
     case CallKind::kListSessions:
-      return "/conclave.v1.Sessions/List";
+      return rpc::sessions::kList.path;
     case CallKind::kListSchedules:
-      return "/conclave.v1.Schedules/List";
+      return rpc::schedules::kList.path;
   }
   std::unreachable();
 }

@@ -7,15 +7,14 @@
 #include <variant>
 
 #include "base/time.h"
+#include "conclave/v1/methods.h"
 
 namespace conclave::mover {
 
 enum class Side : uint8_t { kSource, kDestination };
 
-inline constexpr std::string_view kDescribePath = "/conclave.v1.Moves/Describe";
-inline constexpr std::string_view kStepPath = "/conclave.v1.Moves/Step";
-inline constexpr std::string_view kReadCopyPath = "/conclave.v1.Moves/ReadCopy";
-inline constexpr std::string_view kWriteCopyPath = "/conclave.v1.Moves/WriteCopy";
+inline constexpr std::string_view kDescribePath = rpc::moves::kDescribe.path;
+inline constexpr std::string_view kStepPath = rpc::moves::kStep.path;
 
 // Every call may be repeated, and may arrive at any later time.
 struct Call {

@@ -33,13 +33,13 @@ Call Copier::next_call() {
   *request.mutable_expected() = source_;
   request.set_facts(stage_ == Stage::kReadingFacts);
   request.set_cursor(cursor_);
-  return {.side = Side::kSource, .path = kReadCopyPath, .request = request.SerializeAsString()};
+  return {.side = Side::kSource, .path = rpc::moves::kReadCopy.path, .request = request.SerializeAsString()};
 }
 
 Call Copier::write_call(v1::WriteCopyPage page) const {
   *page.mutable_expected() = destination_;
   page.set_page(pages_);
-  return {.side = Side::kDestination, .path = kWriteCopyPath, .request = page.SerializeAsString()};
+  return {.side = Side::kDestination, .path = rpc::moves::kWriteCopy.path, .request = page.SerializeAsString()};
 }
 
 bool Copier::on_response(const std::string& response) {

@@ -142,7 +142,7 @@ std::expected<std::string, Failure> token_for(std::vector<Endpoint> servers, Dur
   Endpoints endpoints(std::move(servers));
   RETURN_IF_ERROR(endpoints.choose_cluster(timeout));
   if (!credentials) {
-    const Answer answer = endpoints.call("/etcdserverpb.Maintenance/Status", {}, RetryPolicy::kIdempotent, timeout);
+    const Answer answer = endpoints.call(rpc::etcd::maintenance::kStatus.path, {}, RetryPolicy::kIdempotent, timeout);
     if (client::is_unauthenticated(answer.status)) return std::unexpected(endpoints.failure_from_status(answer));
     return "";
   }
@@ -150,8 +150,7 @@ std::expected<std::string, Failure> token_for(std::vector<Endpoint> servers, Dur
   request.set_name(credentials->user);
   request.set_password(credentials->password);
   const auto log_in = [&] {
-    return endpoints.ask<etcdserverpb::AuthenticateResponse>("/etcdserverpb.Auth/Authenticate", request,
-                                                             RetryPolicy::kIdempotent, timeout);
+    return endpoints.ask(rpc::etcd::auth::kAuthenticate, request, RetryPolicy::kIdempotent, timeout);
   };
   auto answer = log_in();
   if (!answer && answer.error().reason == reason::kWrongPassword && !credentials->untrimmed_password.empty()) {

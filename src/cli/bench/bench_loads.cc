@@ -18,14 +18,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
-constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
-constexpr std::string_view kRangePath = "/etcdserverpb.KV/Range";
-constexpr std::string_view kGrantPath = "/etcdserverpb.Lease/LeaseGrant";
-constexpr std::string_view kLockPath = "/v3lockpb.Lock/Lock";
-constexpr std::string_view kUnlockPath = "/v3lockpb.Lock/Unlock";
-constexpr std::string_view kWatchPath = "/etcdserverpb.Watch/Watch";
-
 // The leases must outlast the run, because they are never renewed.
 int64_t lease_seconds(const BenchOptions& options) {
   return 120 + std::chrono::ceil<std::chrono::seconds>(options.run_duration).count();
@@ -85,7 +77,7 @@ class KvLoad final : public BenchLoad {
     context_.for_each(
         std::min<size_t>(context_.options().keys, 10'000),
         [this](size_t index, std::function<void()> done) {
-          context_.call(index, kPutPath, put_request_->with_key_number(index),
+          context_.call(index, rpc::etcd::kv::kPut.path, put_request_->with_key_number(index),
                         [done = std::move(done)](bool, ByteView) { done(); });
         },
         std::move(ready));
@@ -94,11 +86,11 @@ class KvLoad final : public BenchLoad {
     const std::string& workload = context_.options().workload;
     for (size_t client = 0; client < context_.options().clients; ++client) {
       if (workload == "get") {
-        run(client, kRangePath, *range_request_);
+        run(client, rpc::etcd::kv::kRange.path, *range_request_);
       } else if (workload == "lease") {
         grant(client);
       } else {
-        run(client, kPutPath, *put_request_);
+        run(client, rpc::etcd::kv::kPut.path, *put_request_);
       }
     }
   }
@@ -121,10 +113,11 @@ class KvLoad final : public BenchLoad {
                       std::move(ready));
   }
   void put_batch(size_t client, const std::string& request, std::function<void()> done) {
-    context_.call(client, kTxnPath, request, [this, client, request, done = std::move(done)](bool ok, ByteView) {
-      if (!ok) return put_batch(client, request, done);
-      done();
-    });
+    context_.call(client, rpc::etcd::kv::kTxn.path, request,
+                  [this, client, request, done = std::move(done)](bool ok, ByteView) {
+                    if (!ok) return put_batch(client, request, done);
+                    done();
+                  });
   }
   void run(size_t client, std::string_view path, KeyedRequest& request) {
     const Instant from = context_.now();
@@ -137,13 +130,13 @@ class KvLoad final : public BenchLoad {
   void grant(size_t client) {
     const Instant from = context_.now();
     const int64_t lease = random_lease(lease_ids_);
-    context_.call(client, kGrantPath, grant_request(lease, lease_seconds(context_.options())),
+    context_.call(client, rpc::etcd::lease::kLeaseGrant.path, grant_request(lease, lease_seconds(context_.options())),
                   [this, client, lease, from](bool ok, ByteView) {
                     if (!ok) return grant(client);
                     etcdserverpb::PutRequest put;
                     put.set_key(KeyedRequest::key(context_.options(), random_.below(context_.options().keys)));
                     put.set_lease(lease);
-                    context_.call(client, kPutPath, put.SerializeAsString(),
+                    context_.call(client, rpc::etcd::kv::kPut.path, put.SerializeAsString(),
                                   [this, client, from](bool put_ok, ByteView) {
                                     if (put_ok) context_.meter().done(context_.now() - from);
                                     grant(client);
@@ -183,7 +176,8 @@ class LockLoad final : public BenchLoad {
     context_.for_each(
         clients_.size(),
         [this](size_t index, std::function<void()> done) {
-          context_.call(index, kGrantPath, grant_request(clients_[index].lease, lease_seconds(context_.options())),
+          context_.call(index, rpc::etcd::lease::kLeaseGrant.path,
+                        grant_request(clients_[index].lease, lease_seconds(context_.options())),
                         [done = std::move(done)](bool, ByteView) { done(); });
         },
         std::move(ready));
@@ -202,21 +196,23 @@ class LockLoad final : public BenchLoad {
 
   void lock(size_t index) {
     const Instant from = context_.now();
-    context_.call(index, kLockPath, clients_[index].lock_request, [this, index, from](bool ok, ByteView) {
-      if (!ok) return lock(index);
-      if (is_contended_) {
-        const Instant now = context_.now();
-        context_.meter().done(now - std::exchange(last_grant_at_, now));
-      }
-      unlock(index, from);
-    });
+    context_.call(index, rpc::etcd::lock::kLock.path, clients_[index].lock_request,
+                  [this, index, from](bool ok, ByteView) {
+                    if (!ok) return lock(index);
+                    if (is_contended_) {
+                      const Instant now = context_.now();
+                      context_.meter().done(now - std::exchange(last_grant_at_, now));
+                    }
+                    unlock(index, from);
+                  });
   }
   void unlock(size_t index, Instant from) {
-    context_.call(index, kUnlockPath, clients_[index].unlock_request, [this, index, from](bool ok, ByteView) {
-      if (!ok) return unlock(index, from);
-      if (!is_contended_) context_.meter().done(context_.now() - from);
-      lock(index);
-    });
+    context_.call(index, rpc::etcd::lock::kUnlock.path, clients_[index].unlock_request,
+                  [this, index, from](bool ok, ByteView) {
+                    if (!ok) return unlock(index, from);
+                    if (!is_contended_) context_.meter().done(context_.now() - from);
+                    lock(index);
+                  });
   }
 
   BenchContext& context_;
@@ -257,7 +253,7 @@ class WatchLoad final : public BenchLoad {
         context_.options().watchers,
         [this](size_t index, std::function<void()> done) {
           auto call = context_.channel(index).open(
-              kWatchPath,
+              rpc::etcd::watch::kWatch.path,
               {.on_message =
                    [this, created = false, done = std::move(done)](ByteView message) mutable {
                      if (!std::exchange(created, true)) return done();
@@ -278,7 +274,7 @@ class WatchLoad final : public BenchLoad {
     request.set_value(fmt::format("{}", ++put_count_));
     pending_deliveries_ = calls_.size();
     put_started_at_ = context_.now();
-    context_.call(0, kPutPath, request.SerializeAsString(), [this](bool ok, ByteView) {
+    context_.call(0, rpc::etcd::kv::kPut.path, request.SerializeAsString(), [this](bool ok, ByteView) {
       if (!ok) put();
     });
   }
@@ -322,7 +318,7 @@ class FailoverLoad final : public BenchLoad {
     put.set_key(context_.options().prefix + "failover");
     put.set_value(fmt::format("{}", write_number_));
     const size_t endpoint = endpoint_;
-    context_.channel(endpoint).call(kPutPath, put.SerializeAsString(), kAttemptTimeout,
+    context_.channel(endpoint).call(rpc::etcd::kv::kPut.path, put.SerializeAsString(), kAttemptTimeout,
                                     [this, endpoint, write = write_number_](const net::GrpcStatus& status, ByteView) {
                                       if (!status.ok() || write != write_number_) return;
                                       endpoint_ = endpoint;

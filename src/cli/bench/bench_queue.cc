@@ -21,11 +21,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
-constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
-constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
-constexpr std::string_view kDeleteRangePath = "/etcdserverpb.KV/DeleteRange";
-constexpr std::string_view kDeleteQueuePath = "/conclave.v1.Queues/Delete";
 constexpr Duration kCleanUpTimeout = 20s;
 constexpr Duration kDeleteRetryPause = 10ms;
 
@@ -48,7 +43,7 @@ class QueueLoad final : public BenchLoad {
   void prepare(std::function<void()> ready) override {
     for (size_t i = 0; i < streams_.size(); ++i) {
       streams_[i] = context_.channel(i).open(
-          kSessionPath,
+          rpc::sessions::kSession.path,
           {.on_message = [this](ByteView message) { on_message(message); },
            .on_finished = [this](const net::GrpcStatus& status) { context_.meter().record_failure(status); }});
     }
@@ -104,10 +99,11 @@ class QueueLoad final : public BenchLoad {
       put.set_value(std::string(context_.options().value_bytes, 'v'));
     }
     ++puts_in_flight_;
-    context_.call(client, kTxnPath, request.SerializeAsString(), [this, done = std::move(done)](bool, ByteView) {
-      --puts_in_flight_;
-      is_cleaning_up_ ? delete_tasks() : done();
-    });
+    context_.call(client, rpc::etcd::kv::kTxn.path, request.SerializeAsString(),
+                  [this, done = std::move(done)](bool, ByteView) {
+                    --puts_in_flight_;
+                    is_cleaning_up_ ? delete_tasks() : done();
+                  });
   }
   void open_sessions(std::function<void()> ready) {
     context_.for_each(
@@ -181,7 +177,7 @@ class QueueLoad final : public BenchLoad {
     request.set_key(next_task());
     request.set_value(std::string(context_.options().value_bytes, 'v'));
     ++puts_in_flight_;
-    context_.call(client, kPutPath, request.SerializeAsString(), [this, client](bool ok, ByteView) {
+    context_.call(client, rpc::etcd::kv::kPut.path, request.SerializeAsString(), [this, client](bool ok, ByteView) {
       --puts_in_flight_;
       if (is_cleaning_up_) return delete_tasks();
       if (!ok) put(client);
@@ -202,7 +198,7 @@ class QueueLoad final : public BenchLoad {
     etcdserverpb::DeleteRangeRequest request;
     request.set_key(queue_ + '/');
     request.set_range_end(queue_ + '0');
-    context_.call(0, kDeleteRangePath, request.SerializeAsString(),
+    context_.call(0, rpc::etcd::kv::kDeleteRange.path, request.SerializeAsString(),
                   [this](bool ok, ByteView) { ok ? delete_queue() : delete_tasks(); });
   }
   // The server refuses this until all sessions have closed.
@@ -215,7 +211,7 @@ class QueueLoad final : public BenchLoad {
       if (is_deleted_) return context_.loop().stop();
       context_.loop().call_at(context_.now() + kDeleteRetryPause, [this] { delete_queue(); });
     };
-    context_.channel(0).call(kDeleteQueuePath, request.SerializeAsString(), kCleanUpTimeout, on_answer);
+    context_.channel(0).call(rpc::queues::kDelete.path, request.SerializeAsString(), kCleanUpTimeout, on_answer);
   }
 
   BenchContext& context_;

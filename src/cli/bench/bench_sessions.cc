@@ -20,7 +20,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
 constexpr Duration kPauseAfterRefusal = 10ms;
 
 // In the "own" workload, an operation is an acquire and its release. In "contended", it is one grant, and its latency
@@ -47,7 +46,7 @@ class SessionLockLoad final : public BenchLoad {
   void prepare(std::function<void()> ready) override {
     for (size_t i = 0; i < streams_.size(); ++i) {
       streams_[i] = context_.channel(i).open(
-          kSessionPath,
+          rpc::sessions::kSession.path,
           {.on_message = [this](ByteView message) { on_message(message); },
            .on_finished = [this](const net::GrpcStatus& status) { context_.meter().record_failure(status); }});
     }

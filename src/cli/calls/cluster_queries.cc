@@ -23,24 +23,26 @@ constexpr uint32_t kPageSize = 1000;
 constexpr uint64_t kPartialListsFeatureLevel = 7;
 constexpr const char* kOnlyWhatUserMaySee = "showing only what your user may see";
 
-// Reads pages until the list ends or the query's limit is reached. `entries_of` returns a page's entries, and
+// Reads pages until the list ends or the query's limit is reached. `entries` returns a page's entries, and
 // `continue_after` sets the request up for the page that follows an entry. `continue_after` also returns whether to
 // include that entry in the result.
-template <class Entry, class Page, class Request, class EntriesOf, class ContinueAfter>
-Outcome<ListResult<Entry>> read_pages(Endpoints& cluster, std::string_view path, Request request, const Query& query,
-                                      EntriesOf entries_of, ContinueAfter continue_after) {
+template <class Request, class Page, class Entry, class ContinueAfter>
+Outcome<ListResult<Entry>> read_pages(Endpoints& cluster, rpc::Method<Request, Page> method, Request request,
+                                      const Query& query,
+                                      const google::protobuf::RepeatedPtrField<Entry>& (Page::*entries)() const,
+                                      ContinueAfter continue_after) {
   ListResult<Entry> found;
   const auto history = cluster.keep_to_one_history();
   while (true) {
-    ASSIGN_OR_RETURN(const Page page, cluster.read<Page>(path, request));
+    ASSIGN_OR_RETURN(const Page page, cluster.read(method, request));
     if constexpr (requires { page.partial(); }) found.is_partial = found.is_partial || page.partial();
-    for (const Entry& entry : entries_of(page)) {
+    for (const Entry& entry : (page.*entries)()) {
       if (!continue_after(request, page, entry)) continue;
       found.has_more = query.limit > 0 && std::ssize(found.entries) == query.limit;
       if (found.has_more) return found;
       found.entries.push_back(entry);
     }
-    if (!page.more() || entries_of(page).empty()) return found;
+    if (!page.more() || (page.*entries)().empty()) return found;
   }
 }
 
@@ -79,7 +81,8 @@ class RemainingTtls {
       request.set_id(lease);
       requests.push_back(request.SerializeAsString());
     }
-    for (const Answer& answer : cluster.call_many("/etcdserverpb.Lease/LeaseTimeToLive", requests, cluster.timeout())) {
+    for (const Answer& answer :
+         cluster.call_many(rpc::etcd::lease::kLeaseTimeToLive.path, requests, cluster.timeout())) {
       etcdserverpb::LeaseTimeToLiveResponse response;
       if (answer.status.ok() && response.ParseFromString(answer.message) && response.ttl() >= 0) {
         milliseconds_[response.id()] = response.ttl() * 1000;
@@ -194,16 +197,14 @@ Outcome<Listing> query_group(Endpoints& cluster, const std::string& name, const 
   request.set_group(name);
   request.set_ages(true);
   bool is_hidden = false;
-  ASSIGN_OR_RETURN(
-      const auto members,
-      (read_pages<v1::GroupMember, v1::GroupView>(
-          cluster, "/conclave.v1.Groups/View", request, query, [](const auto& page) -> auto& { return page.members(); },
-          [&](v1::ViewGroup& next, const v1::GroupView& page, const v1::GroupMember& member) {
-            is_hidden = is_hidden || page.values_hidden();
-            next.set_after(member.name());
-            next.set_number(page.number());
-            return true;
-          })));
+  ASSIGN_OR_RETURN(const auto members,
+                   read_pages(cluster, rpc::groups::kView, request, query, &v1::GroupView::members,
+                              [&](v1::ViewGroup& next, const v1::GroupView& page, const v1::GroupMember& member) {
+                                is_hidden = is_hidden || page.values_hidden();
+                                next.set_after(member.name());
+                                next.set_number(page.number());
+                                return true;
+                              }));
   std::vector<int64_t> leases;
   leases.reserve(members.entries.size());
   for (const v1::GroupMember& member : members.entries) leases.push_back(member.session());
@@ -250,16 +251,14 @@ void remark_on_workers(const v1::PoolDescription& pool, Listing& listing) {
 Outcome<Listing> query_pool(Endpoints& cluster, const std::string& name, const Query& query) {
   v1::DescribePool describe;
   describe.set_name(name);
-  ASSIGN_OR_RETURN(const auto pool, cluster.read<v1::PoolDescription>("/conclave.v1.Pools/Describe", describe));
+  ASSIGN_OR_RETURN(const auto pool, cluster.read(rpc::pools::kDescribe, describe));
   v1::ListItems request;
   request.set_pool(name);
-  ASSIGN_OR_RETURN(const auto items, (read_pages<v1::PoolItem, v1::ItemList>(
-                                         cluster, "/conclave.v1.Pools/Items", request, query,
-                                         [](const auto& page) -> auto& { return page.items(); },
-                                         [](v1::ListItems& next, const auto&, const v1::PoolItem& item) {
-                                           next.set_after(item.item());
-                                           return true;
-                                         })));
+  ASSIGN_OR_RETURN(const auto items, read_pages(cluster, rpc::pools::kItems, request, query, &v1::ItemList::items,
+                                                [](v1::ListItems& next, const auto&, const v1::PoolItem& item) {
+                                                  next.set_after(item.item());
+                                                  return true;
+                                                }));
   std::vector<int64_t> leases;
   for (const v1::WorkerDescription& worker : pool.workers()) leases.push_back(worker.session());
   const RemainingTtls times(cluster, std::move(leases));
@@ -317,16 +316,14 @@ Row task_row(const v1::TaskDescription& task) {
 Outcome<Listing> query_queue(Endpoints& cluster, const std::string& name, const Query& query) {
   v1::DescribeQueue describe;
   describe.set_name(name);
-  ASSIGN_OR_RETURN(const auto queue, cluster.read<v1::QueueDescription>("/conclave.v1.Queues/Describe", describe));
+  ASSIGN_OR_RETURN(const auto queue, cluster.read(rpc::queues::kDescribe, describe));
   v1::ListTasks request;
   request.set_queue(name);
-  ASSIGN_OR_RETURN(const auto tasks, (read_pages<v1::TaskDescription, v1::TaskList>(
-                                         cluster, "/conclave.v1.Queues/Tasks", request, query,
-                                         [](const auto& page) -> auto& { return page.tasks(); },
-                                         [](v1::ListTasks& next, const auto&, const v1::TaskDescription& task) {
-                                           next.set_after(task.task());
-                                           return true;
-                                         })));
+  ASSIGN_OR_RETURN(const auto tasks, read_pages(cluster, rpc::queues::kTasks, request, query, &v1::TaskList::tasks,
+                                                [](v1::ListTasks& next, const auto&, const v1::TaskDescription& task) {
+                                                  next.set_after(task.task());
+                                                  return true;
+                                                }));
   Listing listing{.summary = queue_row(queue), .sections = {section_of("tasks", tasks, task_row)}};
   remark_on_workers(queue, listing);
   return listing;
@@ -386,43 +383,40 @@ Outcome<ListResult<v1::LockDescription>> list_locks(Endpoints& cluster, const Qu
   request.set_prefix(query.prefix);
   request.set_count(kPageSize);
   request.set_only_waited_for(query.only_contended);
-  return read_pages<v1::LockDescription, v1::LockList>(
-      cluster, "/conclave.v1.Locks/List", request, query, [](const auto& page) -> auto& { return page.locks(); },
-      [&](v1::ListLocks& next, const auto&, const v1::LockDescription& lock) {
-        next.set_after(lock.name());
-        return !query.only_contended || lock.waiting() > 0;  // An older server ignores the filter.
-      });
+  return read_pages(cluster, rpc::locks::kList, request, query, &v1::LockList::locks,
+                    [&](v1::ListLocks& next, const auto&, const v1::LockDescription& lock) {
+                      next.set_after(lock.name());
+                      return !query.only_contended || lock.waiting() > 0;  // An older server ignores the filter.
+                    });
 }
 
 Outcome<ListResult<v1::PoolDescription>> list_pools(Endpoints& cluster, const Query& query) {
-  return read_pages<v1::PoolDescription, v1::PoolList>(
-      cluster, "/conclave.v1.Pools/List", v1::ListPools(), query,
-      [](const auto& page) -> auto& { return page.pools(); }, continue_after_name(query));
+  return read_pages(cluster, rpc::pools::kList, v1::ListPools(), query, &v1::PoolList::pools,
+                    continue_after_name(query));
 }
 
 Outcome<ListResult<v1::QueueDescription>> list_queues(Endpoints& cluster, const Query& query) {
-  return read_pages<v1::QueueDescription, v1::QueueList>(
-      cluster, "/conclave.v1.Queues/List", v1::ListQueues(), query,
-      [](const auto& page) -> auto& { return page.queues(); }, continue_after_name(query));
+  return read_pages(cluster, rpc::queues::kList, v1::ListQueues(), query, &v1::QueueList::queues,
+                    continue_after_name(query));
 }
 
 Outcome<ListResult<v1::SessionDescription>> list_sessions(Endpoints& cluster, const Query& query, bool with_details) {
   v1::ListSessions request;
   request.set_details(with_details);
   request.set_user(query.user);
-  return read_pages<v1::SessionDescription, v1::SessionList>(
-      cluster, "/conclave.v1.Sessions/List", request, query, [](const auto& page) -> auto& { return page.sessions(); },
-      [&](v1::ListSessions& next, const auto&, const v1::SessionDescription& session) {
-        next.set_after(session.session());
-        // An older server ignores the user.
-        return session.description().starts_with(query.prefix) && (query.user.empty() || session.user() == query.user);
-      });
+  return read_pages(cluster, rpc::sessions::kList, request, query, &v1::SessionList::sessions,
+                    [&](v1::ListSessions& next, const auto&, const v1::SessionDescription& session) {
+                      next.set_after(session.session());
+                      // An older server ignores the user.
+                      return session.description().starts_with(query.prefix) &&
+                             (query.user.empty() || session.user() == query.user);
+                    });
 }
 
 Outcome<v1::LockDescription> describe_lock(Endpoints& cluster, const std::string& name) {
   v1::DescribeLock request;
   request.set_name(name);
-  ASSIGN_OR_RETURN(auto lock, cluster.read<v1::LockDescription>("/conclave.v1.Locks/Describe", request));
+  ASSIGN_OR_RETURN(auto lock, cluster.read(rpc::locks::kDescribe, request));
   if (lock.has_owner() && lock.holders().empty()) *lock.add_holders() = lock.owner();
   lock.set_holding(std::max<int64_t>(lock.holding(), lock.holders_size()));
   return lock;
@@ -431,13 +425,13 @@ Outcome<v1::LockDescription> describe_lock(Endpoints& cluster, const std::string
 Outcome<v1::ElectionDescription> describe_election(Endpoints& cluster, const std::string& name) {
   v1::DescribeElection request;
   request.set_name(name);
-  return cluster.read<v1::ElectionDescription>("/conclave.v1.Elections/Describe", request);
+  return cluster.read(rpc::elections::kDescribe, request);
 }
 
 Outcome<v1::SessionDescription> describe_session(Endpoints& cluster, int64_t session) {
   v1::DescribeSession request;
   request.set_session(session);
-  auto found = cluster.read<v1::SessionDescription>("/conclave.v1.Sessions/Describe", request);
+  auto found = cluster.read(rpc::sessions::kDescribe, request);
   if (found || found.error().reason != reason::kSessionExpired) return found;
   return failed(kNegativeResult, fmt::format("there is no session {:x}", session),
                 "It may have ended. If it is the lease of an etcd client, `etcdctl lease` manages it.");
@@ -446,7 +440,7 @@ Outcome<v1::SessionDescription> describe_session(Endpoints& cluster, int64_t ses
 Outcome<v1::StatusResponse> cluster_view(Endpoints& cluster) {
   if (auto view = cluster.view(cluster.timeout())) return std::move(*view);
   // No server returned a view. Make an ordinary call, whose error explains why.
-  return cluster.read<v1::StatusResponse>("/conclave.v1.Cluster/Status", v1::StatusRequest());
+  return cluster.read(rpc::cluster::kStatus);
 }
 
 Outcome<Listing> query_locks(Endpoints& cluster, const Query& query) {
@@ -484,10 +478,8 @@ Outcome<Listing> query_elections(Endpoints& cluster, const Query& query) {
   v1::ListElections request;
   request.set_prefix(query.prefix);
   request.set_count(kPageSize);
-  ASSIGN_OR_RETURN(auto elections,
-                   (read_pages<v1::ElectionDescription, v1::ElectionList>(
-                       cluster, "/conclave.v1.Elections/List", request, query,
-                       [](const auto& page) -> auto& { return page.elections(); }, continue_after_name(query))));
+  ASSIGN_OR_RETURN(auto elections, read_pages(cluster, rpc::elections::kList, request, query,
+                                              &v1::ElectionList::elections, continue_after_name(query)));
   // The List call does not report the number of candidates, so describe each election too.
   std::vector<std::string> requests;
   for (const v1::ElectionDescription& election : elections.entries) {
@@ -495,7 +487,7 @@ Outcome<Listing> query_elections(Endpoints& cluster, const Query& query) {
     describe.set_name(election.name());
     requests.push_back(describe.SerializeAsString());
   }
-  const auto answers = cluster.call_many("/conclave.v1.Elections/Describe", requests, cluster.timeout());
+  const auto answers = cluster.call_many(rpc::elections::kDescribe.path, requests, cluster.timeout());
   std::vector<int64_t> leases;
   for (size_t i = 0; i < answers.size(); ++i) {
     v1::ElectionDescription described;
@@ -512,10 +504,8 @@ Outcome<Listing> query_groups(Endpoints& cluster, const Query& query) {
   v1::ListGroups request;
   request.set_prefix(query.prefix);
   request.set_count(kPageSize);
-  ASSIGN_OR_RETURN(const auto groups,
-                   (read_pages<v1::GroupSummary, v1::GroupList>(
-                       cluster, "/conclave.v1.Groups/List", request, query,
-                       [](const auto& page) -> auto& { return page.groups(); }, continue_after_name(query))));
+  ASSIGN_OR_RETURN(const auto groups, read_pages(cluster, rpc::groups::kList, request, query, &v1::GroupList::groups,
+                                                 continue_after_name(query)));
   const auto to_row = [](const v1::GroupSummary& group) {
     return Row{text_field("name", group.name()), number_field("members", group.members())};
   };
@@ -575,21 +565,20 @@ void tell_if_names_are_hidden(const ConnectionFlags& common) {
   if (!cluster) return;
   v1::ListQueues request;
   request.set_count(1);
-  const auto page = cluster->read<v1::QueueList>("/conclave.v1.Queues/List", request);
+  const auto page = cluster->read(rpc::queues::kList, request);
   if (page && may_hide_names(*cluster, page->partial())) print_progress(kOnlyWhatUserMaySee);
 }
 
 bool may_hide_names(Endpoints& cluster, bool is_partial) {
   if (is_partial) return true;
-  const auto settings =
-      cluster.read<v1::SettingsResponse>("/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest());
+  const auto settings = cluster.read(rpc::cluster::kGetSettings);
   if (settings && settings->feature_level() >= kPartialListsFeatureLevel) return false;
   etcdserverpb::RangeRequest all;
   all.set_key(std::string(1, '\0'));
   all.set_range_end(all.key());
   all.set_count_only(true);
   all.set_serializable(true);
-  const auto counted = cluster.read<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", all);
+  const auto counted = cluster.read(rpc::etcd::kv::kRange, all);
   return !counted && counted.error().code == kPermission;
 }
 

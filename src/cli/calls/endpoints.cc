@@ -15,7 +15,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr std::string_view kClusterStatusPath = "/conclave.v1.Cluster/Status";
 // The timeout for each server when view() has several to try. It exceeds the time that a server waits for its leader's
 // view.
 constexpr Duration kClusterViewTimeout = 1500ms;
@@ -185,7 +184,7 @@ std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
     for (size_t i = 0; i < round_size; ++i) {
       const Duration left = std::min<Duration>(end - clock_.now(), size() == 1 ? timeout : kClusterViewTimeout);
       if (left <= Duration::zero()) return best ? best : before;
-      const Answer answer = call_at(endpoint, kClusterStatusPath, {}, left);
+      const Answer answer = call_at(endpoint, rpc::cluster::kStatus.path, {}, left);
       if (client::is_access_refusal(answer.status)) {
         view_access_failure_ = failure_from_status(answer);
         return best;

@@ -13,14 +13,13 @@
 #include <string_view>
 #include <vector>
 
-#include <google/protobuf/message_lite.h>
-
 #include "base/time.h"
 #include "cli/framework/common.h"
 #include "cli/framework/failure.h"
 #include "cli/framework/outcome.h"
 #include "client/transport/io.h"
 #include "conclave/v1/cluster.pb.h"
+#include "conclave/v1/methods.h"
 #include "env/posix/clock.h"
 #include "net/client.h"
 #include "net/endpoint.h"
@@ -48,16 +47,16 @@ class Endpoints {
   Endpoints& operator=(const Endpoints&) = delete;
   ~Endpoints();
 
-  template <class Response>
-  [[nodiscard]] Outcome<Response> read(std::string_view path, const google::protobuf::MessageLite& request) {
-    return ask<Response>(path, request, RetryPolicy::kIdempotent, timeout_);
+  template <class Request, class Response>
+  [[nodiscard]] Outcome<Response> read(rpc::Method<Request, Response> method, const Request& request = Request()) {
+    return ask(method, request, RetryPolicy::kIdempotent, timeout_);
   }
   // Makes a call that is not idempotent. `extra_time` extends the timeout, for calls that the server answers only after
   // a deliberate wait.
-  template <class Response>
-  [[nodiscard]] Outcome<Response> write(std::string_view path, const google::protobuf::MessageLite& request,
+  template <class Request, class Response>
+  [[nodiscard]] Outcome<Response> write(rpc::Method<Request, Response> method, const Request& request,
                                         Duration extra_time = {}) {
-    return ask<Response>(path, request, RetryPolicy::kNonIdempotent, timeout_ + extra_time);
+    return ask(method, request, RetryPolicy::kNonIdempotent, timeout_ + extra_time);
   }
 
   // Lets a command that runs until it is stopped learn the members' addresses, unless CONCLAVE_LEARN_ADDRESSES is off.
@@ -84,11 +83,11 @@ class Endpoints {
                                               Duration timeout);
 
   // Like call(), but serializes the request, parses the response, and converts an error to a Failure.
-  template <class Response>
-  std::expected<Response, Failure> ask(std::string_view path, const google::protobuf::MessageLite& request,
-                                       RetryPolicy retry_policy, Duration timeout) {
-    const Answer answer = call(path, request.SerializeAsString(), retry_policy, timeout);
-    if (!answer.status.ok()) return std::unexpected(failure_of_call(path, answer));
+  template <class Request, class Response>
+  Outcome<Response> ask(rpc::Method<Request, Response> method, const Request& request, RetryPolicy retry_policy,
+                        Duration timeout) {
+    const Answer answer = call(method.path, request.SerializeAsString(), retry_policy, timeout);
+    if (!answer.status.ok()) return std::unexpected(failure_of_call(method.path, answer));
     Response response;
     if (!response.ParseFromString(answer.message)) return std::unexpected(unparsable_response_failure(answer.endpoint));
     return response;

@@ -64,7 +64,7 @@ void WatchFeed::open_stream() {
   used_untrimmed_password_ = endpoints_.calls().uses_untrimmed_password();
   net::Channel& channel = endpoints_.calls().channel(endpoint_index_);
   endpoints_.calls().history_check().within(history_, endpoint_index_, channel, [&] {
-    call_ = channel.open("/etcdserverpb.Watch/Watch",
+    call_ = channel.open(rpc::etcd::watch::kWatch.path,
                          {.on_message = [this](ByteView message) { on_message(message); },
                           .on_finished = [this](const net::GrpcStatus& status) { on_finished(status); }});
   });

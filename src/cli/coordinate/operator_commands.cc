@@ -68,15 +68,14 @@ bool give_notice(Endpoints& cluster, const Arguments& arguments, int64_t token) 
   notice.set_note(fmt::format("{}: {}", kForcedReleaseNotice, arguments.reason));
   if (arguments.reason.empty() || notice.note().size() > kReasonBytesMax)
     notice.set_note(std::string(kForcedReleaseNotice));
-  return cluster.write<v1::ReleaseWasRequested>("/conclave.v1.Locks/RequestRelease", notice).has_value();
+  return cluster.write(rpc::locks::kRequestRelease, notice).has_value();
 }
 
 // Returns zero if the lease has ended or cannot be read.
 Duration granted_ttl_of(Endpoints& cluster, int64_t lease) {
   etcdserverpb::LeaseTimeToLiveRequest request;
   request.set_id(lease);
-  const auto answer =
-      cluster.read<etcdserverpb::LeaseTimeToLiveResponse>("/etcdserverpb.Lease/LeaseTimeToLive", request);
+  const auto answer = cluster.read(rpc::etcd::lease::kLeaseTimeToLive, request);
   return std::chrono::seconds(answer ? answer->grantedttl() : 0);
 }
 
@@ -109,7 +108,7 @@ Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
   request.set_token(holder.token());
   request.set_reason(arguments.reason);
   request.set_now(arguments.skips_grace_period);
-  ASSIGN_OR_RETURN(const auto released, cluster.write<v1::Released>("/conclave.v1.Locks/ForceRelease", request, grace));
+  ASSIGN_OR_RETURN(const auto released, cluster.write(rpc::locks::kForceRelease, request, grace));
   if (!released.held() && !has_notice) {
     return failed(kNegativeResult, fmt::format("token {} had already released '{}'", holder.token(), name));
   }
@@ -126,7 +125,7 @@ Outcome<> request_release(Endpoints& cluster, const Arguments& arguments) {
   request.set_name(name);
   request.set_token(holder.token());
   request.set_note(arguments.reason);
-  RETURN_IF_ERROR(cluster.write<v1::ReleaseWasRequested>("/conclave.v1.Locks/RequestRelease", request));
+  RETURN_IF_ERROR(cluster.write(rpc::locks::kRequestRelease, request));
   print_result(fmt::format("asked token {} to release '{}'; the holder decides", holder.token(), name));
   return {};
 }
@@ -140,7 +139,7 @@ Outcome<> kill_session(Endpoints& cluster, const Arguments& arguments) {
   v1::KillSession request;
   request.set_session(id);
   request.set_reason(arguments.reason);
-  RETURN_IF_ERROR(cluster.write<v1::SessionKilled>("/conclave.v1.Sessions/Kill", request));
+  RETURN_IF_ERROR(cluster.write(rpc::sessions::kKill, request));
   print_result(fmt::format("ended session {:x}", id));
   return {};
 }
@@ -163,7 +162,7 @@ Outcome<> kill_sessions_of_user(Endpoints& cluster, const Arguments& arguments) 
     request.set_reason(arguments.reason);
     requests.push_back(request.SerializeAsString());
   }
-  std::vector<Answer> failures = cluster.call_many("/conclave.v1.Sessions/Kill", requests, cluster.timeout());
+  std::vector<Answer> failures = cluster.call_many(rpc::sessions::kKill.path, requests, cluster.timeout());
   // A session that is not found has ended by itself, or by an earlier attempt of the same call.
   std::erase_if(failures, [](const Answer& answer) {
     return answer.status.ok() || answer.status.code == net::grpc_code::kNotFound;
@@ -206,7 +205,7 @@ Outcome<> transfer_leadership(Endpoints& cluster, const Arguments& arguments) {
   request.set_token(election.leader().token());
   request.set_to(successor);
   request.set_reason(arguments.reason);
-  ASSIGN_OR_RETURN(const auto ended, cluster.write<v1::TermEnded>("/conclave.v1.Elections/HandOver", request));
+  ASSIGN_OR_RETURN(const auto ended, cluster.write(rpc::elections::kHandOver, request));
   if (!ended.held()) return failed(kNegativeResult, fmt::format("the leader of '{}' changed in the meantime", name));
   print_result(fmt::format("session {:x} leads '{}'", successor, name));
   return {};

@@ -91,8 +91,8 @@ v1::SessionIdentity identity_of(const TaskReceipt& receipt, uint64_t sequence) {
 
 // A failure does not matter, because the session also expires.
 void close_session(Endpoints& endpoints, const TaskReceipt& receipt) {
-  std::ignore = endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Close", identity_of(receipt, 0),
-                                                   RetryPolicy::kIdempotent, endpoints.timeout());
+  std::ignore =
+      endpoints.ask(rpc::sessions::kClose, identity_of(receipt, 0), RetryPolicy::kIdempotent, endpoints.timeout());
 }
 
 // The response to a Take omits a large value, which must then be read from the task's key.
@@ -100,7 +100,7 @@ std::expected<std::string, Failure> value_of(const v1::TakenTask& taken, Endpoin
   if (!taken.task().large()) return taken.task().value();
   etcdserverpb::RangeRequest request;
   request.set_key(fmt::format("{}/{}", taken.queue(), taken.task().item()));
-  const auto read = endpoints.read<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", request);
+  const auto read = endpoints.read(rpc::etcd::kv::kRange, request);
   if (!read) return std::unexpected(read.error());
   if (read->kvs().empty()) return std::unexpected(Failure{kNegativeResult, "the task was deleted in the meantime", ""});
   return read->kvs(0).value();
@@ -114,13 +114,13 @@ Outcome<v1::TasksTaken> open_and_take(const Arguments& arguments, Endpoints& end
   open.set_secret(receipt.secret);
   open.set_ttl_ms(milliseconds_of(arguments.hold).count());
   open.set_description(client::describe_own_session("conclave queue take"));
-  RETURN_IF_ERROR(endpoints.write<v1::SessionResponse>("/conclave.v1.Sessions/Open", open));
+  RETURN_IF_ERROR(endpoints.write(rpc::sessions::kOpen, open));
   v1::TakeRequest request;
   *request.mutable_identity() = identity_of(receipt, 1);
   request.mutable_take()->mutable_queues()->Assign(arguments.queues.begin(), arguments.queues.end());
   request.mutable_take()->set_worker(arguments.worker);
   request.mutable_take()->set_up_to_ms(static_cast<uint64_t>(std::max<int64_t>(milliseconds_of(wait).count(), 1)));
-  auto taken = endpoints.write<v1::TasksTaken>("/conclave.v1.Queues/Take", request, wait);
+  auto taken = endpoints.write(rpc::queues::kTake, request, wait);
   if (!taken) close_session(endpoints, receipt);
   return taken;
 }
@@ -131,7 +131,7 @@ Outcome<> print_ticket(const Arguments& arguments, Endpoints& endpoints, TaskRec
   // Renew the session, so that --for counts from now and not from the start of the wait.
   v1::KeepSession keep;
   *keep.mutable_identity() = identity_of(receipt, 0);
-  RETURN_IF_ERROR(endpoints.read<v1::SessionResponse>("/conclave.v1.Sessions/KeepAlive", keep));
+  RETURN_IF_ERROR(endpoints.read(rpc::sessions::kKeepAlive, keep));
   receipt.token = taken.task().token();
   receipt.queue = taken.queue();
   receipt.task = taken.task().item();
@@ -180,7 +180,8 @@ int run_take(const Arguments& arguments) {
 // Completes or fails a task from `queue take`. `sequence` is a fixed request number, so the server applies a repeated
 // command only once.
 template <class Request, class Fill>
-int finish_taken_task(const Arguments& arguments, std::string_view path, uint64_t sequence, Fill fill) {
+int finish_taken_task(const Arguments& arguments, rpc::Method<Request, v1::TaskEnded> method, uint64_t sequence,
+                      Fill fill) {
   const std::optional<TaskReceipt> receipt = decode(arguments.ticket);
   if (!receipt) return report({kUsage, "invalid ticket: use one that `conclave queue take` printed", ""});
   auto endpoints = open_endpoints(arguments.common);
@@ -191,8 +192,8 @@ int finish_taken_task(const Arguments& arguments, std::string_view path, uint64_
   ends.set_queue(receipt->queue);
   ends.set_task(receipt->task);
   ends.set_token(receipt->token);
-  const Answer ended =
-      endpoints->call(path, request.SerializeAsString(), RetryPolicy::kIdempotentWrite, arguments.common.timeout);
+  const Answer ended = endpoints->call(method.path, request.SerializeAsString(), RetryPolicy::kIdempotentWrite,
+                                       arguments.common.timeout);
   if (ended.status.reason == reason::kSessionExpired || ended.status.reason == reason::kNotOwner) {
     return report({kNegativeResult,
                    "the ticket is no longer valid: the task has ended, or was reassigned after --for expired", ""});
@@ -203,20 +204,18 @@ int finish_taken_task(const Arguments& arguments, std::string_view path, uint64_
 }
 
 int run_done(const Arguments& arguments) {
-  return finish_taken_task<v1::DoneRequest>(
-      arguments, "/conclave.v1.Queues/Done", 2,
-      [](v1::DoneRequest& request) -> v1::Done& { return *request.mutable_done(); });
+  return finish_taken_task(arguments, rpc::queues::kDone, 2,
+                           [](v1::DoneRequest& request) -> v1::Done& { return *request.mutable_done(); });
 }
 
 int run_failed(const Arguments& arguments) {
-  return finish_taken_task<v1::FailedRequest>(
-      arguments, "/conclave.v1.Queues/Failed", 3, [&](v1::FailedRequest& request) -> v1::Failed& {
-        v1::Failed& failure = *request.mutable_failed();
-        failure.set_error(arguments.error);
-        if (arguments.retry_after) failure.set_retry_after_ms(static_cast<uint64_t>(arguments.retry_after->count()));
-        failure.set_do_not_retry(arguments.no_retry);
-        return failure;
-      });
+  return finish_taken_task(arguments, rpc::queues::kFailed, 3, [&](v1::FailedRequest& request) -> v1::Failed& {
+    v1::Failed& failure = *request.mutable_failed();
+    failure.set_error(arguments.error);
+    if (arguments.retry_after) failure.set_retry_after_ms(static_cast<uint64_t>(arguments.retry_after->count()));
+    failure.set_do_not_retry(arguments.no_retry);
+    return failure;
+  });
 }
 
 }  // namespace

@@ -73,7 +73,7 @@ Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
   request.set_name(arguments.name);
   request.set_replace(arguments.replaces);
   ASSIGN_OR_RETURN(*request.mutable_settings(), settings_of(arguments));
-  auto changed = call_schedules<v1::ScheduleChanged>(cluster, "Create", request, RetryPolicy::kIdempotentWrite);
+  auto changed = call_schedules(cluster, rpc::schedules::kCreate, request, RetryPolicy::kIdempotentWrite);
   if (!changed) {
     if (changed.error().reason == reason::kScheduleDiffers) {
       changed.error().hint = fmt::format("`conclave schedules {}` shows its settings, and --replace changes them.",
@@ -88,7 +88,7 @@ Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
 
 Outcome<v1::ScheduleChanged> update(const Arguments& arguments, Endpoints& cluster, v1::UpdateSchedule request) {
   request.set_name(arguments.name);
-  return call_schedules<v1::ScheduleChanged>(cluster, "Update", request, RetryPolicy::kIdempotentWrite);
+  return call_schedules(cluster, rpc::schedules::kUpdate, request, RetryPolicy::kIdempotentWrite);
 }
 
 Outcome<> update_and_print(const Arguments& arguments, Endpoints& cluster, const v1::UpdateSchedule& request) {
@@ -130,8 +130,7 @@ Outcome<> reset(const Arguments& arguments, Endpoints& cluster) {
 Outcome<> run_now(const Arguments& arguments, Endpoints& cluster) {
   v1::RunSchedule request;
   request.set_name(arguments.name);
-  ASSIGN_OR_RETURN(const auto run,
-                   call_schedules<v1::ScheduleRun>(cluster, "Run", request, RetryPolicy::kNonIdempotent));
+  ASSIGN_OR_RETURN(const auto run, call_schedules(cluster, rpc::schedules::kRun, request, RetryPolicy::kNonIdempotent));
   fmt::print("{}\n", arguments.json ? json_message(run) : escape_controls(run.task()));
   return {};
 }
@@ -139,7 +138,7 @@ Outcome<> run_now(const Arguments& arguments, Endpoints& cluster) {
 Outcome<> erase(const Arguments& arguments, Endpoints& cluster) {
   v1::DeleteSchedule request;
   request.set_name(arguments.name);
-  RETURN_IF_ERROR(call_schedules<v1::ScheduleDeleted>(cluster, "Delete", request, RetryPolicy::kNonIdempotent));
+  RETURN_IF_ERROR(call_schedules(cluster, rpc::schedules::kDelete, request, RetryPolicy::kNonIdempotent));
   fmt::print("deleted schedule '{}'; its tasks stay in the queue\n", escape_controls(arguments.name));
   return {};
 }

@@ -123,7 +123,7 @@ Outcome<Listing> query_schedules(Endpoints& cluster, const Query& query) {
     v1::DescribeSchedule request;
     request.set_name(*query.name);
     ASSIGN_OR_RETURN(const auto schedule,
-                     call_schedules<v1::ScheduleDescription>(cluster, "Describe", request, RetryPolicy::kIdempotent));
+                     call_schedules(cluster, rpc::schedules::kDescribe, request, RetryPolicy::kIdempotent));
     return schedule_details(schedule);
   }
   Section section{.name = "schedules"};
@@ -134,7 +134,7 @@ Outcome<Listing> query_schedules(Endpoints& cluster, const Query& query) {
     const int64_t room = query.limit == 0 ? kSchedulesPerPage : query.limit - std::ssize(section.rows);
     request.set_count(static_cast<uint32_t>(std::min(room, kSchedulesPerPage)));
     ASSIGN_OR_RETURN(const auto page,
-                     call_schedules<v1::ScheduleList>(cluster, "List", request, RetryPolicy::kIdempotent));
+                     call_schedules(cluster, rpc::schedules::kList, request, RetryPolicy::kIdempotent));
     for (const v1::ScheduleDescription& schedule : page.schedules()) section.rows.push_back(schedule_row(schedule));
     section.has_more = page.more();
     section.is_partial = page.partial();

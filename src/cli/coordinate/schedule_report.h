@@ -11,11 +11,10 @@ namespace conclave::cli {
 // Turns the failure of a server that does not know schedules into NOT_YET.
 [[nodiscard]] Failure explain_schedule_failure(Failure failure);
 
-template <class Response>
-[[nodiscard]] Outcome<Response> call_schedules(Endpoints& cluster, const std::string& method,
-                                               const google::protobuf::MessageLite& request, RetryPolicy retry_policy) {
-  Outcome<Response> response =
-      cluster.ask<Response>("/conclave.v1.Schedules/" + method, request, retry_policy, cluster.timeout());
+template <class Request, class Response>
+[[nodiscard]] Outcome<Response> call_schedules(Endpoints& cluster, rpc::Method<Request, Response> method,
+                                               const Request& request, RetryPolicy retry_policy) {
+  Outcome<Response> response = cluster.ask(method, request, retry_policy, cluster.timeout());
   if (!response) return std::unexpected(explain_schedule_failure(response.error()));
   return response;
 }

@@ -108,7 +108,7 @@ std::map<pid_t, int> reap_children() {
 // raised its feature level.
 bool is_ready(Endpoints& endpoints) {
   for (size_t i = 0; i < endpoints.size(); ++i) {
-    const Answer answer = endpoints.call_at(i, "/conclave.v1.Cluster/GetSettings", {}, 1s);
+    const Answer answer = endpoints.call_at(i, rpc::cluster::kGetSettings.path, {}, 1s);
     if (client::is_access_refusal(answer.status)) continue;  // An earlier run has enabled access control.
     v1::SettingsResponse settings;
     if (!answer.status.ok() || !settings.ParseFromString(answer.message)) return false;
@@ -150,7 +150,7 @@ class DevCommand {
         return failed(kUnavailable, exits.front());
       }
       if (!is_initialized) {
-        const Answer answer = endpoints.call_at(0, "/conclave.v1.Cluster/Init", {}, 2s);
+        const Answer answer = endpoints.call_at(0, rpc::cluster::kInit.path, {}, 2s);
         is_initialized = answer.status.ok() || client::is_access_refusal(answer.status);
       }
       if (is_initialized && is_ready(endpoints)) return {};

@@ -131,7 +131,7 @@ class DevControlClient {
     if (!parsed) return std::unexpected(usage_failure(parsed.error()));
     parsed->front().credentials = common_.credentials;
     Endpoints endpoint(std::move(*parsed));
-    const Answer answer = endpoint.call_at(0, "/etcdserverpb.Maintenance/Status", {}, 1s);
+    const Answer answer = endpoint.call_at(0, rpc::etcd::maintenance::kStatus.path, {}, 1s);
     if (client::is_access_refusal(answer.status)) return std::unexpected(endpoint.failure_from_status(answer));
     etcdserverpb::StatusResponse status;
     if (!answer.status.ok() || !status.ParseFromString(answer.message)) status.Clear();

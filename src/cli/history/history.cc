@@ -21,7 +21,6 @@
 namespace conclave::cli {
 namespace {
 
-constexpr std::string_view kTimelineQueryPath = "/conclave.v1.Timeline/Query";
 constexpr uint32_t kPageRecordsMax = 1000;
 constexpr uint64_t kDefaultRecordLimit = 50;
 constexpr uint64_t kRecordsBeforeFollowing = 10;
@@ -75,7 +74,7 @@ class HistoryReader {
     v1::TimelineQuery probe;
     probe.set_name(query_.name());
     probe.set_limit(1);
-    ASSIGN_OR_RETURN(const v1::TimelinePage page, cluster_.read<v1::TimelinePage>(kTimelineQueryPath, probe));
+    ASSIGN_OR_RETURN(const v1::TimelinePage page, cluster_.read(rpc::timeline::kQuery, probe));
     if (page.records().empty()) query_.set_name(strip_trailing_slashes(query_.name()));
     return {};
   }
@@ -166,12 +165,12 @@ class HistoryReader {
     probe.set_name(query_.name());
     probe.set_kind("schedule");
     probe.set_limit(1);
-    const Outcome<v1::TimelinePage> page = cluster_.read<v1::TimelinePage>(kTimelineQueryPath, probe);
+    const Outcome<v1::TimelinePage> page = cluster_.read(rpc::timeline::kQuery, probe);
     return page && !page->records().empty() && page->records(0).name() == query_.name();
   }
 
   Outcome<v1::TimelinePage> read_page() {
-    Outcome<v1::TimelinePage> page = cluster_.read<v1::TimelinePage>(kTimelineQueryPath, query_);
+    Outcome<v1::TimelinePage> page = cluster_.read(rpc::timeline::kQuery, query_);
     if (page && !page->cursor().empty()) query_.set_cursor(page->cursor());
     return page;
   }

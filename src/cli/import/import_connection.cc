@@ -106,7 +106,7 @@ Outcome<> ImportConnection::log_in() {
   request.set_name(login_->user);
   request.set_password(login_->password);
   while (true) {
-    const Answer answer = endpoints_.call("/etcdserverpb.Auth/Authenticate", request.SerializeAsString(),
+    const Answer answer = endpoints_.call(rpc::etcd::auth::kAuthenticate.path, request.SerializeAsString(),
                                           RetryPolicy::kIdempotent, timeout_);
     if (answer.status.reason == reason::kAuthNotEnabled) return {};
     if (etcdserverpb::AuthenticateResponse response; answer.status.ok() && response.ParseFromString(answer.message)) {
@@ -180,7 +180,7 @@ Outcome<int64_t> ImportConnection::revision() {
   etcdserverpb::RangeRequest request;
   request.set_key(std::string(kZeroByte));
   request.set_count_only(true);
-  ASSIGN_OR_RETURN(const auto response, call<etcdserverpb::RangeResponse>(kRangePath, request));
+  ASSIGN_OR_RETURN(const auto response, call(rpc::etcd::kv::kRange, request));
   if (cluster_id_ != 0 && cluster_id_ != response.header().cluster_id()) {
     return failed(kNegativeResult, fmt::format("{} is no longer the same cluster", name()));
   }
@@ -189,8 +189,7 @@ Outcome<int64_t> ImportConnection::revision() {
 }
 
 Outcome<std::set<int64_t>> ImportConnection::leases() {
-  ASSIGN_OR_RETURN(const auto response, call<etcdserverpb::LeaseLeasesResponse>("/etcdserverpb.Lease/LeaseLeases",
-                                                                                etcdserverpb::LeaseLeasesRequest()));
+  ASSIGN_OR_RETURN(const auto response, call(rpc::etcd::lease::kLeaseLeases));
   std::set<int64_t> ids;
   for (const etcdserverpb::LeaseStatus& lease : response.leases()) ids.insert(lease.id());
   return ids;
@@ -213,8 +212,8 @@ Outcome<std::optional<mvccpb::KeyValue>> RevisionReader::next() {
 Outcome<> RevisionReader::read_page() {
   while (true) {
     RETURN_IF_ERROR(link_.console().pause({}));
-    const Answer answer =
-        link_.endpoints().call(kRangePath, request_.SerializeAsString(), RetryPolicy::kIdempotent, link_.timeout());
+    const Answer answer = link_.endpoints().call(rpc::etcd::kv::kRange.path, request_.SerializeAsString(),
+                                                 RetryPolicy::kIdempotent, link_.timeout());
     if (answer.status.ok()) {
       if (!page_.ParseFromString(answer.message)) {
         return std::unexpected(link_.endpoints().unparsable_response_failure(answer.endpoint));

@@ -62,9 +62,9 @@ class ImportConnection {
   void set_outage_timeout(Duration outage_timeout) { outage_timeout_ = outage_timeout; }
   [[nodiscard]] Outcome<> log_in();
 
-  template <class Response>
-  [[nodiscard]] Outcome<Response> call(std::string_view path, const google::protobuf::MessageLite& request) {
-    ASSIGN_OR_RETURN(const std::vector<Answer> answers, call_all(path, {request.SerializeAsString()}));
+  template <class Request, class Response>
+  [[nodiscard]] Outcome<Response> call(rpc::Method<Request, Response> method, const Request& request = Request()) {
+    ASSIGN_OR_RETURN(const std::vector<Answer> answers, call_all(method.path, {request.SerializeAsString()}));
     Response response;
     if (!response.ParseFromString(answers.front().message)) {
       return std::unexpected(endpoints_.unparsable_response_failure(answers.front().endpoint));
@@ -127,7 +127,6 @@ class RevisionReader {
 
 // In etcd's API, a single zero byte is the lowest key. As a range end, it means no upper bound.
 inline constexpr std::string_view kZeroByte("\0", 1);
-inline constexpr std::string_view kRangePath = "/etcdserverpb.KV/Range";
 
 // Reads the password for the flags FLAG-user and FLAG-password-file, which log in to the cluster that FLAG names.
 // Returns null if there is no user.

@@ -8,7 +8,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr std::string_view kKeepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
 constexpr Duration kRenewalPollInterval = 100ms;
 constexpr Duration kRenewalTimeout = 2s;
 // Leases are granted in batches, so that early batches are already being renewed while later ones are copied.
@@ -50,7 +49,7 @@ ImportLeases::~ImportLeases() {
 }
 
 Outcome<std::map<int64_t, int64_t>> ImportLeases::ttls_at_source(const std::vector<int64_t>& ids) {
-  ASSIGN_OR_RETURN(const auto answers, source_.call_all("/etcdserverpb.Lease/LeaseTimeToLive",
+  ASSIGN_OR_RETURN(const auto answers, source_.call_all(rpc::etcd::lease::kLeaseTimeToLive.path,
                                                         requests_for<etcdserverpb::LeaseTimeToLiveRequest>(ids),
                                                         net::grpc_code::kNotFound));
   std::map<int64_t, int64_t> ttls;
@@ -88,7 +87,7 @@ Outcome<> ImportLeases::copy(const std::set<int64_t>& ids) {
     const Instant sent = source_.console().now();
     // Accept FAILED_PRECONDITION, which a retried grant gets because the lease already exists.
     RETURN_IF_ERROR(
-        destination_.call_all("/etcdserverpb.Lease/LeaseGrant", grants, net::grpc_code::kFailedPrecondition));
+        destination_.call_all(rpc::etcd::lease::kLeaseGrant.path, grants, net::grpc_code::kFailedPrecondition));
     const std::lock_guard lock(mutex_);
     for (const auto& [id, seconds] : ttls) {
       const Duration ttl = std::chrono::seconds(std::min(seconds, kRenewalTtlSecondsMax));
@@ -117,7 +116,7 @@ Outcome<> ImportLeases::revoke(const std::set<int64_t>& ids) {
     const std::lock_guard lock(mutex_);
     for (const int64_t id : ids) copies_.erase(id);
   }
-  RETURN_IF_ERROR(destination_.call_all("/etcdserverpb.Lease/LeaseRevoke",
+  RETURN_IF_ERROR(destination_.call_all(rpc::etcd::lease::kLeaseRevoke.path,
                                         requests_for<etcdserverpb::LeaseRevokeRequest>(ids),
                                         net::grpc_code::kNotFound));
   return {};
@@ -135,8 +134,8 @@ Outcome<> ImportLeases::revoke_all() {
 Outcome<> ImportLeases::renew_all() {
   const std::vector<int64_t> ids = leases_due_by(kNever);
   const Instant sent = source_.console().now();
-  ASSIGN_OR_RETURN(const auto answers,
-                   destination_.call_all(kKeepAlivePath, requests_for<etcdserverpb::LeaseKeepAliveRequest>(ids)));
+  ASSIGN_OR_RETURN(const auto answers, destination_.call_all(rpc::etcd::lease::kLeaseKeepAlive.path,
+                                                             requests_for<etcdserverpb::LeaseKeepAliveRequest>(ids)));
   record_renewals(ids, answers, sent);
   return check_none_expired();
 }
@@ -183,7 +182,7 @@ void ImportLeases::keep_alive(std::vector<Endpoint> endpoints) {
     const Instant now = destination.clock().now();
     const std::vector<int64_t> ids = leases_due_by(now);
     const auto requests = requests_for<etcdserverpb::LeaseKeepAliveRequest>(ids);
-    record_renewals(ids, destination.call_many(kKeepAlivePath, requests, kRenewalTimeout), now);
+    record_renewals(ids, destination.call_many(rpc::etcd::lease::kLeaseKeepAlive.path, requests, kRenewalTimeout), now);
     std::unique_lock lock(mutex_);
     if (stopping_.wait_for(lock, kRenewalPollInterval, [this] { return is_stopping_; })) return;
   }

@@ -16,7 +16,6 @@ using etcdserverpb::Compare;
 using etcdserverpb::TxnRequest;
 using etcdserverpb::TxnResponse;
 
-constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kReservedPrefix = "/.conclave/";
 // A server accepts 128 operations and 1.5 MiB in a request. These limits leave room for updating the marker.
 constexpr int kTxnOperationsMax = 120;
@@ -69,7 +68,7 @@ Outcome<uint64_t> ImportWriter::parse_marker_position(const std::optional<mvccpb
 Outcome<std::optional<mvccpb::KeyValue>> ImportWriter::read_marker() {
   etcdserverpb::RangeRequest request;
   request.set_key(marker_key_);
-  ASSIGN_OR_RETURN(const auto found, destination_.call<etcdserverpb::RangeResponse>(kRangePath, request));
+  ASSIGN_OR_RETURN(const auto found, destination_.call(rpc::etcd::kv::kRange, request));
   if (found.kvs().empty()) return std::nullopt;
   return found.kvs(0);
 }
@@ -85,7 +84,7 @@ Outcome<> ImportWriter::begin(const std::optional<mvccpb::KeyValue>& marker) {
   put_marker(txn, marker_key_, marker_value(0));
   // Ignore `succeeded`, because a retry of an applied transaction fails its comparison. The flush() below detects
   // whether this import owns the marker key.
-  RETURN_IF_ERROR(destination_.call<TxnResponse>(kTxnPath, txn));
+  RETURN_IF_ERROR(destination_.call(rpc::etcd::kv::kTxn, txn));
   pending_.emplace_back();
   RETURN_IF_ERROR(flush());
   if (marker) {
@@ -115,7 +114,7 @@ Outcome<> ImportWriter::put(mvccpb::KeyValue kv, int64_t source_revision) {
   if (operation.ByteSizeLong() <= kTxnBytesMax) return add(std::move(operation), source_revision);
   // This value is too large to share a transaction with the marker key's update, so write it with a plain Put.
   RETURN_IF_ERROR(flush());
-  auto written = destination_.call<etcdserverpb::PutResponse>("/etcdserverpb.KV/Put", put);
+  auto written = destination_.call(rpc::etcd::kv::kPut, put);
   if (written) return {};
   const std::string& reason = written.error().reason;
   if (reason != reason::kRequestTooLarge && reason != reason::kMessageTooLarge) return std::unexpected(written.error());
@@ -157,7 +156,8 @@ Outcome<> ImportWriter::flush() {
     requests.reserve(pending_.size());
     for (const TxnRequest& changes : pending_)
       requests.push_back(serialize_with_marker_check(changes, position_ + requests.size()));
-    const std::vector<Answer> answers = destination_.endpoints().call_many(kTxnPath, requests, destination_.timeout());
+    const std::vector<Answer> answers =
+        destination_.endpoints().call_many(rpc::etcd::kv::kTxn.path, requests, destination_.timeout());
     size_t applied = answers.size();
     if (!std::ranges::all_of(answers, has_succeeded)) {
       ASSIGN_OR_RETURN(const auto marker, read_marker());
@@ -180,7 +180,7 @@ Outcome<> ImportWriter::finish() {
   TxnRequest txn;
   compare_marker(txn, marker_key_, Compare::VALUE).set_value(marker_value(position_));
   *txn.add_success() = delete_operation(marker_key_);
-  RETURN_IF_ERROR(destination_.call<TxnResponse>(kTxnPath, txn));
+  RETURN_IF_ERROR(destination_.call(rpc::etcd::kv::kTxn, txn));
   ASSIGN_OR_RETURN(const auto marker, read_marker());
   if (marker) return failed(kNegativeResult, "another import has taken over the destination");
   return {};

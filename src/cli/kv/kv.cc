@@ -88,7 +88,7 @@ int put(const Arguments& arguments) {
     if (error != std::errc() || at != end) return report({kUsage, "--lease must be a hexadecimal number", ""});
     request.set_lease(static_cast<int64_t>(lease));
   }
-  const auto answer = endpoints->write<etcdserverpb::PutResponse>("/etcdserverpb.KV/Put", request);
+  const auto answer = endpoints->write(rpc::etcd::kv::kPut, request);
   if (!answer) return report(answer.error());
   const int64_t revision = answer->header().revision();
   if (arguments.json()) {
@@ -130,7 +130,7 @@ int get(const Arguments& arguments) {
   request.set_limit(arguments.limit);
   request.set_serializable(arguments.serializable);
   request.set_keys_only(arguments.keys_only);
-  const auto answer = endpoints->read<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", request);
+  const auto answer = endpoints->read(rpc::etcd::kv::kRange, request);
   if (!answer) return report(answer.error());
   if (answer->kvs_size() == 0 && !arguments.json()) {
     print_progress(arguments.prefix ? fmt::format("no key begins with '{}'", arguments.key)
@@ -151,7 +151,7 @@ int del(const Arguments& arguments) {
   }
   etcdserverpb::DeleteRangeRequest request;
   set_range(arguments, request);
-  const auto answer = endpoints->write<etcdserverpb::DeleteRangeResponse>("/etcdserverpb.KV/DeleteRange", request);
+  const auto answer = endpoints->write(rpc::etcd::kv::kDeleteRange, request);
   if (!answer) return report(answer.error());
   if (arguments.json()) {
     print_json(Json::object(

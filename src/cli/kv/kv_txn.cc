@@ -90,7 +90,7 @@ Outcome<etcdserverpb::TxnRequest> make_request(const Arguments& arguments) {
 Outcome<> run(const Arguments& arguments) {
   ASSIGN_OR_RETURN(const auto request, make_request(arguments));
   ASSIGN_OR_RETURN(Endpoints cluster, open_endpoints(arguments.common));
-  ASSIGN_OR_RETURN(const auto response, cluster.write<etcdserverpb::TxnResponse>("/etcdserverpb.KV/Txn", request));
+  ASSIGN_OR_RETURN(const auto response, cluster.write(rpc::etcd::kv::kTxn, request));
   const int64_t revision = response.header().revision();
   if (arguments.output == "json") {
     print_json(Json::object({{"succeeded", response.succeeded()}, {"revision", json_number(revision)}}));

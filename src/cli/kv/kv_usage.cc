@@ -32,7 +32,7 @@ Outcome<v1::KeyUsage> read_usage(Endpoints& cluster, const std::string& prefix, 
   v1::GetKeyUsage request;
   request.set_prefix(prefix);
   request.set_count(count);
-  return cluster.read<v1::KeyUsage>("/conclave.v1.Keys/Usage", request);
+  return cluster.read(rpc::keys::kUsage, request);
 }
 
 std::string name_of(const v1::PrefixUsage& part) {

@@ -46,8 +46,7 @@ struct Arguments {
 
 // Returns whether the cluster has access control. Without it, only a header lets a call into a closed namespace.
 Outcome<bool> connect_as_root(ImportConnection& cluster) {
-  ASSIGN_OR_RETURN(const auto status, cluster.call<etcdserverpb::AuthStatusResponse>(
-                                          "/etcdserverpb.Auth/AuthStatus", etcdserverpb::AuthStatusRequest()));
+  ASSIGN_OR_RETURN(const auto status, cluster.call(rpc::etcd::auth::kAuthStatus));
   if (!status.enabled()) {
     Endpoints& servers = cluster.endpoints();
     servers.run_on_loop([&] { servers.calls().servers().set_metadata("conclave-operator", "true"); });
@@ -86,7 +85,7 @@ Outcome<v1::MoveStatus> Move::read_status(ImportConnection& cluster) {
   request.set_name(name_);
   ASSIGN_OR_RETURN(
       const std::vector<Answer> answers,
-      cluster.call_all(mover::kDescribePath, {request.SerializeAsString()}, net::grpc_code::kUnimplemented));
+      cluster.call_all(rpc::moves::kDescribe.path, {request.SerializeAsString()}, net::grpc_code::kUnimplemented));
   if (v1::MoveStatus status; answers.front().status.ok() && status.ParseFromString(answers.front().message))
     return status;
   return failed(

@@ -20,15 +20,14 @@ using Space = v1::NamespaceDescription;
 
 // Returns the users that have the role, in order.
 Outcome<std::vector<std::string>> users_with_role(ImportConnection& cluster, const std::string& role) {
-  ASSIGN_OR_RETURN(const auto all, cluster.call<etcdserverpb::AuthUserListResponse>(
-                                       "/etcdserverpb.Auth/UserList", etcdserverpb::AuthUserListRequest()));
+  ASSIGN_OR_RETURN(const auto all, cluster.call(rpc::etcd::auth::kUserList));
   std::vector<std::string> requests;
   for (const std::string& user : all.users()) {
     etcdserverpb::AuthUserGetRequest request;
     request.set_name(user);
     requests.push_back(request.SerializeAsString());
   }
-  ASSIGN_OR_RETURN(const std::vector<Answer> answers, cluster.call_all("/etcdserverpb.Auth/UserGet", requests));
+  ASSIGN_OR_RETURN(const std::vector<Answer> answers, cluster.call_all(rpc::etcd::auth::kUserGet.path, requests));
   std::vector<std::string> users;
   for (size_t i = 0; i < answers.size(); ++i) {
     etcdserverpb::AuthUserGetResponse user;
@@ -46,8 +45,7 @@ Outcome<> check_room(ImportConnection& destination, const Space& space, const st
                               describe_size(space.usage().stored_bytes()), describe_size(own)),
                   fmt::format("Raise it there with `conclave namespace set {} --quota SIZE`.", space.name()));
   }
-  ASSIGN_OR_RETURN(const auto status,
-                   destination.call<v1::StatusResponse>("/conclave.v1.Cluster/Status", v1::StatusRequest()));
+  ASSIGN_OR_RETURN(const auto status, destination.call(rpc::cluster::kStatus));
   const uint64_t needed = status.usage().memory_bytes() + space.usage().stored_bytes();
   const uint64_t quota = status.usage().quota_bytes();
   if (quota == 0 || needed <= quota + (there ? there->usage().stored_bytes() : 0)) return {};
@@ -63,12 +61,11 @@ Outcome<> check_schedules_fit(ImportConnection& source, const ImportConnection& 
                               uint64_t level_there) {
   constexpr uint64_t kRunsFeatureLevel = 9;
   if (level_there >= kRunsFeatureLevel) return {};
-  ASSIGN_OR_RETURN(const auto settings,
-                   source.call<v1::SettingsResponse>("/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest()));
+  ASSIGN_OR_RETURN(const auto settings, source.call(rpc::cluster::kGetSettings));
   v1::ListSchedules request;
   request.set_prefix(space.prefix().substr(0, space.prefix().size() - 1));
   for (bool has_more = settings.feature_level() >= kRunsFeatureLevel; has_more;) {
-    ASSIGN_OR_RETURN(const auto page, source.call<v1::ScheduleList>("/conclave.v1.Schedules/List", request));
+    ASSIGN_OR_RETURN(const auto page, source.call(rpc::schedules::kList, request));
     for (const v1::ScheduleDescription& schedule : page.schedules()) {
       if (!(schedule.name() + '/').starts_with(space.prefix())) continue;
       return failed(
@@ -85,12 +82,11 @@ Outcome<> check_schedules_fit(ImportConnection& source, const ImportConnection& 
 // The destination would refuse the weights and the pace only after the namespace has been closed.
 Outcome<> check_feature_level(ImportConnection& source, ImportConnection& destination, const Space& space) {
   constexpr uint64_t kWeightsFeatureLevel = 9;
-  ASSIGN_OR_RETURN(const auto settings, destination.call<v1::SettingsResponse>("/conclave.v1.Cluster/GetSettings",
-                                                                               v1::GetSettingsRequest()));
+  ASSIGN_OR_RETURN(const auto settings, destination.call(rpc::cluster::kGetSettings));
   RETURN_IF_ERROR(check_schedules_fit(source, destination, space, settings.feature_level()));
   v1::ListPools request;
   for (bool has_more = settings.feature_level() < kWeightsFeatureLevel; has_more;) {
-    ASSIGN_OR_RETURN(const auto page, source.call<v1::PoolList>("/conclave.v1.Pools/List", request));
+    ASSIGN_OR_RETURN(const auto page, source.call(rpc::pools::kList, request));
     for (const v1::PoolDescription& pool : page.pools()) {
       request.set_after(pool.name());
       if (!(pool.name() + '/').starts_with(space.prefix())) continue;
@@ -109,7 +105,7 @@ Outcome<bool> is_prefix_empty(ImportConnection& cluster, const std::string& pref
   ASSIGN_OR_RETURN(const auto first_key, RevisionReader(cluster, 0, prefix).next());
   v1::ExportFacts request;
   request.set_prefix(prefix);
-  ASSIGN_OR_RETURN(const auto page, cluster.call<v1::FactPage>("/conclave.v1.Moves/Export", request));
+  ASSIGN_OR_RETURN(const auto page, cluster.call(rpc::moves::kExport, request));
   return !first_key && page.facts().empty();
 }
 
@@ -141,8 +137,9 @@ Outcome<> check_destination(ImportConnection& destination, const Space& space) {
 Outcome<std::optional<Space>> find_namespace(ImportConnection& cluster, const std::string& name) {
   v1::ListNamespaces request;
   request.set_name(name);
-  ASSIGN_OR_RETURN(const std::vector<Answer> answers,
-                   cluster.call_all(kListNamespacesPath, {request.SerializeAsString()}, net::grpc_code::kNotFound));
+  ASSIGN_OR_RETURN(
+      const std::vector<Answer> answers,
+      cluster.call_all(rpc::namespaces::kList.path, {request.SerializeAsString()}, net::grpc_code::kNotFound));
   v1::NamespaceList list;
   if (!list.ParseFromString(answers.front().message) || list.namespaces().empty()) return std::nullopt;
   return list.namespaces(0);
@@ -151,7 +148,7 @@ Outcome<std::optional<Space>> find_namespace(ImportConnection& cluster, const st
 Outcome<> check_holders(ImportConnection& source, const std::string& name, Duration wait_max) {
   v1::ListHolders request;
   request.set_name(name);
-  ASSIGN_OR_RETURN(const auto list, source.call<v1::HolderList>("/conclave.v1.Moves/Holders", request));
+  ASSIGN_OR_RETURN(const auto list, source.call(rpc::moves::kHolders, request));
   const auto wait_ms_for = [](const v1::Holder& holder) { return holder.ttl_ms() + holder.lock_delay_ms(); };
   const auto longest = std::ranges::max_element(list.holders(), {}, wait_ms_for);
   if (longest == list.holders().end() || wait_ms_for(*longest) <= to_milliseconds(wait_max)) return {};
@@ -171,7 +168,7 @@ Outcome<> prepare_destination(ImportConnection& source, ImportConnection& destin
   request.set_name(name);
   request.set_prefix(space->prefix());
   request.set_closed(true);
-  RETURN_IF_ERROR(destination.call_all("/conclave.v1.Namespaces/Create", {request.SerializeAsString()},
+  RETURN_IF_ERROR(destination.call_all(rpc::namespaces::kCreate.path, {request.SerializeAsString()},
                                        net::grpc_code::kAlreadyExists));
   // Only now can no client write there any more.
   return check_destination(destination, *space);

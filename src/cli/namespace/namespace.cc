@@ -53,8 +53,7 @@ Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
   request.set_prefix(arguments.prefix);
   request.set_closed(arguments.closes);
   *request.mutable_limits() = arguments.limits;
-  ASSIGN_OR_RETURN(const auto space,
-                   cluster.write<v1::NamespaceDescription>("/conclave.v1.Namespaces/Create", request));
+  ASSIGN_OR_RETURN(const auto space, cluster.write(rpc::namespaces::kCreate, request));
   print_result(fmt::format("created namespace {0} with the prefix {1} and the role {0}", space.name(), space.prefix()),
                space);
   std::fflush(stdout);
@@ -82,8 +81,7 @@ Outcome<> set(const Arguments& arguments, Endpoints& cluster) {
   *request.mutable_limits() = arguments.limits;
   if (arguments.closes || arguments.opens) request.set_closed(arguments.closes);
   ASSIGN_OR_RETURN(const auto space,
-                   cluster.ask<v1::NamespaceDescription>("/conclave.v1.Namespaces/Update", request,
-                                                         RetryPolicy::kIdempotentWrite, cluster.timeout()));
+                   cluster.ask(rpc::namespaces::kUpdate, request, RetryPolicy::kIdempotentWrite, cluster.timeout()));
   print_result("updated namespace " + space.name(), space);
   return check_limit_of_schedules(arguments.limits, space);
 }
@@ -103,7 +101,7 @@ Outcome<> erase(const Arguments& arguments, Endpoints& cluster) {
     return std::unexpected(unfinished_move(arguments.name, marker));
   v1::ListNamespaces which;
   which.set_name(arguments.name);
-  ASSIGN_OR_RETURN(const auto found, cluster.read<v1::NamespaceList>(kListNamespacesPath, which));
+  ASSIGN_OR_RETURN(const auto found, cluster.read(rpc::namespaces::kList, which));
   const bool has_moved = !found.namespaces().empty() && found.namespaces(0).move_state() == "MOVED";
   if ((has_moved || has_old_marker) && !arguments.skips_confirmation) {
     RETURN_IF_ERROR(ask_for_confirmation(fmt::format(
@@ -114,7 +112,7 @@ Outcome<> erase(const Arguments& arguments, Endpoints& cluster) {
   if (has_old_marker) RETURN_IF_ERROR(delete_move_marker(cluster, arguments.name, marker));
   v1::DeleteNamespace request;
   request.set_name(arguments.name);
-  RETURN_IF_ERROR(cluster.write<v1::NamespaceDeleted>("/conclave.v1.Namespaces/Delete", request));
+  RETURN_IF_ERROR(cluster.write(rpc::namespaces::kDelete, request));
   fmt::print("deleted namespace {}; its keys, role and users are kept, without limits\n", arguments.name);
   return {};
 }

@@ -28,7 +28,7 @@ Outcome<int64_t> write_with_marker(Endpoints& cluster, const std::string& name, 
   compare.set_key(marker_key(name));
   compare.set_target(etcdserverpb::Compare::MOD);
   compare.set_mod_revision(marker.mod_revision);
-  ASSIGN_OR_RETURN(const auto done, cluster.write<etcdserverpb::TxnResponse>("/etcdserverpb.KV/Txn", txn));
+  ASSIGN_OR_RETURN(const auto done, cluster.write(rpc::etcd::kv::kTxn, txn));
   if (!done.succeeded()) return failed(kNegativeResult, "another `conclave namespace move` has taken over");
   return done.header().revision();
 }
@@ -49,7 +49,7 @@ Outcome<> open_namespace(ImportConnection& cluster, const std::string& name, con
   request.set_name(name);
   request.set_closed(false);
   *request.mutable_limits() = limits;
-  RETURN_IF_ERROR(cluster.call<v1::NamespaceDescription>("/conclave.v1.Namespaces/Update", request));
+  RETURN_IF_ERROR(cluster.call(rpc::namespaces::kUpdate, request));
   return {};
 }
 
@@ -65,7 +65,7 @@ std::string MoveMarker::describe() const {
 Outcome<MoveMarker> read_move_marker(Endpoints& cluster, const std::string& name) {
   etcdserverpb::RangeRequest request;
   request.set_key(marker_key(name));
-  ASSIGN_OR_RETURN(const auto found, cluster.read<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", request));
+  ASSIGN_OR_RETURN(const auto found, cluster.read(rpc::etcd::kv::kRange, request));
   if (found.kvs().empty()) return MoveMarker();
   MoveMarker marker{.mod_revision = found.kvs(0).mod_revision()};
   std::istringstream words(found.kvs(0).value());
@@ -110,7 +110,7 @@ Outcome<> discard_old_copy(ImportConnection& destination, const std::string& nam
   facts.mutable_fence()->set_key(marker_key(name));
   facts.mutable_fence()->set_mod_revision(marker.mod_revision);
   facts.set_prefix(space->prefix());
-  RETURN_IF_ERROR(destination.call<v1::FactsCleared>("/conclave.v1.Moves/Clear", facts));
+  RETURN_IF_ERROR(destination.call(rpc::moves::kClear, facts));
   etcdserverpb::TxnRequest txn;
   etcdserverpb::DeleteRangeRequest& keys = *txn.add_success()->mutable_request_delete_range();
   keys.set_key(space->prefix());

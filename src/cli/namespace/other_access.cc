@@ -22,16 +22,14 @@ bool overlaps(const authpb::Permission& permission, const std::string& prefix) {
 }  // namespace
 
 Outcome<std::vector<std::string>> describe_other_access(Endpoints& cluster, const v1::NamespaceDescription& space) {
-  ASSIGN_OR_RETURN(const auto all, cluster.read<etcdserverpb::AuthRoleListResponse>(
-                                       "/etcdserverpb.Auth/RoleList", etcdserverpb::AuthRoleListRequest()));
+  ASSIGN_OR_RETURN(const auto all, cluster.read(rpc::etcd::auth::kRoleList));
   std::vector<std::string> warnings;
   if (all.roles_size() > kRolesCheckedMax) return warnings;
   for (const std::string& name : all.roles()) {
     if (name == "root") continue;
     etcdserverpb::AuthRoleGetRequest request;
     request.set_role(name);
-    ASSIGN_OR_RETURN(const auto role,
-                     cluster.read<etcdserverpb::AuthRoleGetResponse>("/etcdserverpb.Auth/RoleGet", request));
+    ASSIGN_OR_RETURN(const auto role, cluster.read(rpc::etcd::auth::kRoleGet, request));
     const auto is_inside = [&space](const authpb::Permission& each) { return overlaps(each, space.prefix()); };
     const bool is_own = name == space.name();
     if (is_own ? std::ranges::all_of(role.perm(), is_inside) : std::ranges::none_of(role.perm(), is_inside)) continue;

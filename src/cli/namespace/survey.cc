@@ -70,10 +70,10 @@ class LoadSum {
       return answer.status.ok() && response.ParseFromString(answer.message);
     };
     etcdserverpb::StatusResponse status;
-    if (!call("/etcdserverpb.Maintenance/Status", {}, status)) return std::nullopt;
+    if (!call(rpc::etcd::maintenance::kStatus.path, {}, status)) return std::nullopt;
     if (status.header().cluster_id() != members_.header().cluster_id()) return std::nullopt;
     ServerLoad load{.member = status.header().member_id()};
-    return call(kListNamespacesPath, request_, load.list) ? std::optional(std::move(load)) : std::nullopt;
+    return call(rpc::namespaces::kList.path, request_, load.list) ? std::optional(std::move(load)) : std::nullopt;
   }
 
   const etcdserverpb::MemberListResponse& members_;
@@ -99,8 +99,7 @@ std::vector<Endpoint> endpoints_of(const std::vector<etcdserverpb::Member>& memb
 
 Outcome<NamespaceSurvey> with_load_of_all_servers(Endpoints& cluster, const v1::ListNamespaces& request,
                                                   const v1::NamespaceList& list) {
-  ASSIGN_OR_RETURN(const auto members, cluster.read<etcdserverpb::MemberListResponse>(
-                                           "/etcdserverpb.Cluster/MemberList", etcdserverpb::MemberListRequest()));
+  ASSIGN_OR_RETURN(const auto members, cluster.read(rpc::etcd::cluster::kMemberList));
   LoadSum load(members, request);
   load.ask_each(cluster);
   if (std::vector<Endpoint> others = endpoints_of(load.missing(), cluster.at(0)); !others.empty()) {
@@ -125,12 +124,12 @@ std::string NamespaceSurvey::describe_missing_load() const {
 Outcome<NamespaceSurvey> survey_namespaces(Endpoints& cluster, const std::string& name) {
   v1::ListNamespaces request;
   request.set_name(name);
-  ASSIGN_OR_RETURN(const auto list, cluster.read<v1::NamespaceList>(kListNamespacesPath, request));
+  ASSIGN_OR_RETURN(const auto list, cluster.read(rpc::namespaces::kList, request));
   return with_load_of_all_servers(cluster, request, list);
 }
 
 Outcome<NamespaceSurvey> survey_namespaces_if_any(Endpoints& cluster) {
-  const Answer answer = cluster.call(kListNamespacesPath, {}, RetryPolicy::kIdempotent, cluster.timeout());
+  const Answer answer = cluster.call(rpc::namespaces::kList.path, {}, RetryPolicy::kIdempotent, cluster.timeout());
   if (answer.status.code == net::grpc_code::kUnimplemented) return NamespaceSurvey();
   if (!answer.status.ok()) return std::unexpected(cluster.failure_from_status(answer));
   v1::NamespaceList list;

@@ -9,8 +9,6 @@
 
 namespace conclave::cli {
 
-inline constexpr std::string_view kListNamespacesPath = "/conclave.v1.Namespaces/List";
-
 struct NamespaceSurvey {
   std::vector<v1::NamespaceDescription> namespaces;  // by name, and "default" last
   std::vector<std::string> missing_servers;          // their load is not included

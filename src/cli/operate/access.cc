@@ -24,7 +24,6 @@ namespace conclave::cli {
 namespace {
 
 namespace pb = etcdserverpb;
-using google::protobuf::MessageLite;
 
 // As a range's start this means the first key, and as its end it means no upper bound.
 constexpr std::string_view kZeroKey("\0", 1);
@@ -71,10 +70,6 @@ const char* access_text(bool read, bool write) {
   return read ? "read" : "write";
 }
 
-std::string etcd_path(std::string_view method) {
-  return fmt::format("/etcdserverpb.Auth/{}", method);
-}
-
 // Each public method implements a subcommand and returns its exit code.
 class AccessCommands {
  public:
@@ -85,19 +80,19 @@ class AccessCommands {
     if (!password) return report(usage_failure(password.error()));
     v1::InitAuth request;
     request.set_password(*password);
-    return change("/conclave.v1.Auth/Init", request,
+    return change(rpc::auth::kInit, request,
                   "created user root and enabled access control; commands now need --user or a user's certificate");
   }
 
-  int enable() { return change(etcd_path("AuthEnable"), pb::AuthEnableRequest(), "access control is enabled"); }
+  int enable() { return change(rpc::etcd::auth::kAuthEnable, pb::AuthEnableRequest(), "access control is enabled"); }
 
   int disable() {
-    return change(etcd_path("AuthDisable"), pb::AuthDisableRequest(),
+    return change(rpc::etcd::auth::kAuthDisable, pb::AuthDisableRequest(),
                   "access control is disabled; users and roles are kept");
   }
 
   int status() {
-    const auto answer = endpoints_.read<pb::AuthStatusResponse>(etcd_path("AuthStatus"), pb::AuthStatusRequest());
+    const auto answer = endpoints_.read(rpc::etcd::auth::kAuthStatus);
     if (!answer) return report(answer.error());
     if (arguments_.json) {
       print_json(Json::object({{"enabled", answer->enabled()}, {"revision", json_number(answer->authrevision())}}));
@@ -120,7 +115,7 @@ class AccessCommands {
     request.set_range_end(keys.end);
     request.set_read(action != "put" && action != "del" && action != "write");
     request.set_write(action != "get" && action != "watch" && action != "read");
-    const auto answer = endpoints_.read<v1::AccessExplanation>("/conclave.v1.Auth/Explain", request);
+    const auto answer = endpoints_.read(rpc::auth::kExplain, request);
     if (!answer) return report(with_names(answer.error()));
     std::vector<std::string> grants;
     Json permissions = Json::array();
@@ -166,25 +161,25 @@ class AccessCommands {
       if (!password) return report(usage_failure(password.error()));
       request.set_password(*password);
     }
-    const int code = change(etcd_path("UserAdd"), request, "added user " + arguments_.user);
+    const int code = change(rpc::etcd::auth::kUserAdd, request, "added user " + arguments_.user);
     return code == kOk && !arguments_.role.empty() ? grant_role() : code;
   }
 
   int delete_user() {
     pb::AuthUserDeleteRequest request;
     request.set_name(arguments_.user);
-    return change(etcd_path("UserDelete"), request, "deleted user " + arguments_.user);
+    return change(rpc::etcd::auth::kUserDelete, request, "deleted user " + arguments_.user);
   }
 
   int get_user() {
     pb::AuthUserGetRequest request;
     request.set_name(arguments_.user);
-    const auto answer = endpoints_.read<pb::AuthUserGetResponse>(etcd_path("UserGet"), request);
+    const auto answer = endpoints_.read(rpc::etcd::auth::kUserGet, request);
     return answer ? print_names("roles", answer->roles()) : report(with_names(answer.error()));
   }
 
   int list_users() {
-    const auto answer = endpoints_.read<pb::AuthUserListResponse>(etcd_path("UserList"), pb::AuthUserListRequest());
+    const auto answer = endpoints_.read(rpc::etcd::auth::kUserList);
     return answer ? print_names("users", answer->users()) : report(answer.error());
   }
 
@@ -194,14 +189,14 @@ class AccessCommands {
     pb::AuthUserChangePasswordRequest request;
     request.set_name(arguments_.user);
     request.set_password(*password);
-    return change(etcd_path("UserChangePassword"), request, "changed the password of " + arguments_.user);
+    return change(rpc::etcd::auth::kUserChangePassword, request, "changed the password of " + arguments_.user);
   }
 
   int grant_role() {
     pb::AuthUserGrantRoleRequest request;
     request.set_user(arguments_.user);
     request.set_role(arguments_.role);
-    return change(etcd_path("UserGrantRole"), request,
+    return change(rpc::etcd::auth::kUserGrantRole, request,
                   fmt::format("granted role {} to user {}", arguments_.role, arguments_.user));
   }
 
@@ -209,33 +204,33 @@ class AccessCommands {
     pb::AuthUserRevokeRoleRequest request;
     request.set_name(arguments_.user);
     request.set_role(arguments_.role);
-    return change(etcd_path("UserRevokeRole"), request,
+    return change(rpc::etcd::auth::kUserRevokeRole, request,
                   fmt::format("revoked role {} from user {}", arguments_.role, arguments_.user));
   }
 
   int sign_out() {
     v1::SignOutUser request;
     request.set_name(arguments_.user);
-    return change("/conclave.v1.Auth/SignOut", request,
+    return change(rpc::auth::kSignOut, request,
                   fmt::format("revoked all tokens of {}; the password stays valid", arguments_.user));
   }
 
   int add_role() {
     pb::AuthRoleAddRequest request;
     request.set_name(arguments_.role);
-    return change(etcd_path("RoleAdd"), request, "added role " + arguments_.role);
+    return change(rpc::etcd::auth::kRoleAdd, request, "added role " + arguments_.role);
   }
 
   int delete_role() {
     pb::AuthRoleDeleteRequest request;
     request.set_role(arguments_.role);
-    return change(etcd_path("RoleDelete"), request, "deleted role " + arguments_.role);
+    return change(rpc::etcd::auth::kRoleDelete, request, "deleted role " + arguments_.role);
   }
 
   int get_role() {
     pb::AuthRoleGetRequest request;
     request.set_role(arguments_.role);
-    const auto answer = endpoints_.read<pb::AuthRoleGetResponse>(etcd_path("RoleGet"), request);
+    const auto answer = endpoints_.read(rpc::etcd::auth::kRoleGet, request);
     if (!answer) return report(with_names(answer.error()));
     Table table({"ACCESS", "KEYS"});
     Json permissions = Json::array();
@@ -251,7 +246,7 @@ class AccessCommands {
   }
 
   int list_roles() {
-    const auto answer = endpoints_.read<pb::AuthRoleListResponse>(etcd_path("RoleList"), pb::AuthRoleListRequest());
+    const auto answer = endpoints_.read(rpc::etcd::auth::kRoleList);
     return answer ? print_names("roles", answer->roles()) : report(answer.error());
   }
 
@@ -265,7 +260,7 @@ class AccessCommands {
     if (arguments_.action == "readwrite") permission.set_permtype(authpb::Permission::READWRITE);
     permission.set_key(keys.key);
     permission.set_range_end(keys.end);
-    return change(etcd_path("RoleGrantPermission"), request,
+    return change(rpc::etcd::auth::kRoleGrantPermission, request,
                   fmt::format("granted {} {}{} to role {}", arguments_.action, key_range_text(keys),
                               keys.end.empty() ? " (this key only)" : "", arguments_.role));
   }
@@ -276,7 +271,7 @@ class AccessCommands {
     request.set_role(arguments_.role);
     request.set_key(keys.key);
     request.set_range_end(keys.end);
-    return change(etcd_path("RoleRevokePermission"), request,
+    return change(rpc::etcd::auth::kRoleRevokePermission, request,
                   fmt::format("revoked {} from role {}", key_range_text(keys), arguments_.role));
   }
 
@@ -287,11 +282,13 @@ class AccessCommands {
       return failed(kUsage, "--namespace takes a name from `conclave namespace create`; other users are in default");
     v1::ListNamespaces request;
     request.set_name(arguments_.role);
-    RETURN_IF_ERROR(endpoints_.read<v1::NamespaceList>(kListNamespacesPath, request));
+    RETURN_IF_ERROR(endpoints_.read(rpc::namespaces::kList, request));
     return {};
   }
 
-  int change(std::string_view path, const MessageLite& request, const std::string& done) {
+  template <class Request, class Response>
+  int change(rpc::Method<Request, Response> method, const Request& request, const std::string& done) {
+    const std::string_view path = method.path;
     const Answer answer =
         endpoints_.call(path, request.SerializeAsString(), RetryPolicy::kNonIdempotent, arguments_.common.timeout);
     if (answer.status.ok()) {
@@ -303,10 +300,11 @@ class AccessCommands {
       failure.hint = "Only a user with the role root may change access control.";
     } else if (failure.reason == reason::kRootMissing) {
       failure.hint = "`conclave auth init` creates root and enables access control.";
-    } else if (path.ends_with("/Init") &&
+    } else if (path == rpc::auth::kInit.path &&
                (failure.reason == reason::kUserExists || failure.reason == reason::kRoleExists)) {
       failure.hint = "`conclave auth enable` enables access control.";
-    } else if (path.ends_with("/UserAdd") && !arguments_.role.empty() && failure.reason == reason::kUserExists) {
+    } else if (path == rpc::etcd::auth::kUserAdd.path && !arguments_.role.empty() &&
+               failure.reason == reason::kUserExists) {
       failure.hint = escape_controls(
           fmt::format("`conclave user grant {} {}` puts it into the namespace.", arguments_.user, arguments_.role));
     } else if (failure.reason == reason::kRootNeeded && path.contains("/User")) {

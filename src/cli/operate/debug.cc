@@ -125,11 +125,11 @@ class Bundle {
       return std::string(response.ParseFromString(answer.message) ? "" : "the answer could not be read");
     };
     v1::StatusResponse status;
-    if (const std::string error = ask("/conclave.v1.Cluster/Status", status); !error.empty()) {
+    if (const std::string error = ask(rpc::cluster::kStatus.path, status); !error.empty()) {
       return record_missing("server " + endpoint.text(), error);
     }
     v1::LogResponse log;
-    const std::string log_error = ask("/conclave.v1.Cluster/Log", log);
+    const std::string log_error = ask(rpc::cluster::kLog.path, log);
     // Older servers do not include their name in the log response, so fall back to the endpoint.
     std::string name = log.server().empty() ? endpoint.text() : log.server();
     for (const v1::ServerStatus& each : view.servers()) {
@@ -158,8 +158,7 @@ class Bundle {
   }
 
   void collect_lists() {
-    if (const auto settings =
-            cluster_.read<v1::SettingsResponse>("/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest())) {
+    if (const auto settings = cluster_.read(rpc::cluster::kGetSettings)) {
       add("settings.json", json_message(*settings) + '\n');
     } else {
       record_missing("settings.json", settings.error().message);

@@ -71,7 +71,7 @@ class Doctor {
   // Returns whether any endpoint answers.
   Outcome<bool> check_endpoints() {
     std::vector<Failure> failures;
-    for (const Answer& answer : cluster_.call_at_each("/conclave.v1.Cluster/Status")) {
+    for (const Answer& answer : cluster_.call_at_each(rpc::cluster::kStatus.path)) {
       if (client::is_access_refusal(answer.status)) return std::unexpected(cluster_.failure_from_status(answer));
       if (v1::StatusResponse view; !answer.status.ok() || !view.ParseFromString(answer.message)) {
         failures.push_back(cluster_.failure_from_status(answer));

@@ -28,8 +28,7 @@ void wait_for_servers(Endpoints& endpoints) {
   const Instant until = endpoints.clock().now() + kServerStartTimeout;
   bool is_told = false;
   while (endpoints.clock().now() < until) {
-    const Answer answer =
-        endpoints.call("/conclave.v1.Cluster/Status", {}, RetryPolicy::kIdempotent, kServerStartTimeout);
+    const Answer answer = endpoints.call(rpc::cluster::kStatus.path, {}, RetryPolicy::kIdempotent, kServerStartTimeout);
     if (answer.status.reason != reason::kConnectionRefused) return;
     if (!std::exchange(is_told, true)) {
       print_progress(fmt::format("waiting for a server at {}", endpoints.at(answer.endpoint).text()));
@@ -43,7 +42,7 @@ int run(const Arguments& arguments) {
   if (!endpoints) return report(endpoints.error());
   wait_for_servers(*endpoints);
   const Answer answer =
-      endpoints->call("/conclave.v1.Cluster/Init", {}, RetryPolicy::kIdempotentWrite, arguments.common.timeout);
+      endpoints->call(rpc::cluster::kInit.path, {}, RetryPolicy::kIdempotentWrite, arguments.common.timeout);
   // Report the server's error as it is, without fetching the cluster's status to explain it.
   if (!answer.status.ok()) return report(endpoints->failure_from_status(answer));
   v1::InitResponse begun;

@@ -117,8 +117,7 @@ class MayStopCommand {
  private:
   Outcome<v1::StatusResponse> status() {
     const Duration timeout = std::min(arguments_.common.timeout, std::max(deadline_ - now(), kPermitCallWait));
-    return endpoints_.ask<v1::StatusResponse>("/conclave.v1.Cluster/Status", v1::StatusRequest(),
-                                              RetryPolicy::kIdempotent, timeout);
+    return endpoints_.ask(rpc::cluster::kStatus, v1::StatusRequest(), RetryPolicy::kIdempotent, timeout);
   }
 
   // It needs no quorum, so that the command can begin to wait during an election.
@@ -157,8 +156,8 @@ class MayStopCommand {
     RETURN_IF_ERROR(check_upkeep_level(endpoints_));
     v1::CancelPermitRequest request;
     request.set_id(id_);
-    RETURN_IF_ERROR(endpoints_.ask<v1::CancelPermitResponse>("/conclave.v1.Cluster/CancelPermit", request,
-                                                             RetryPolicy::kIdempotentWrite, arguments_.common.timeout));
+    RETURN_IF_ERROR(
+        endpoints_.ask(rpc::cluster::kCancelPermit, request, RetryPolicy::kIdempotentWrite, arguments_.common.timeout));
     return {};
   }
 
@@ -168,8 +167,8 @@ class MayStopCommand {
     request.set_id(id_);
     request.set_duration_ms(to_milliseconds(arguments_.duration));
     request.set_wait_ms(static_cast<uint32_t>(to_milliseconds(wait)));
-    auto answer = endpoints_.ask<v1::PermitStopResponse>(
-        "/conclave.v1.Cluster/PermitStop", request, RetryPolicy::kIdempotentWrite, arguments_.common.timeout + wait);
+    auto answer = endpoints_.ask(rpc::cluster::kPermitStop, request, RetryPolicy::kIdempotentWrite,
+                                 arguments_.common.timeout + wait);
     // An earlier run may rely on a permit that was there before.
     may_have_new_permit_ |= !had_permit_ && (answer ? answer->has_permit() : answer.error().code == kOutcomeUnknown);
     return answer;
@@ -236,8 +235,7 @@ class MayStopCommand {
 }  // namespace
 
 Outcome<> check_upkeep_level(Endpoints& endpoints) {
-  const auto answer =
-      endpoints.read<v1::SettingsResponse>("/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest());
+  const auto answer = endpoints.read(rpc::cluster::kGetSettings);
   if (!answer) return std::unexpected(answer.error());
   if (answer->feature_level() >= kUpkeepLevel) return {};
   return std::unexpected(Failure{

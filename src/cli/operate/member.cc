@@ -81,8 +81,7 @@ Json json_of(const Member& member) {
 std::expected<MemberListResponse, Failure> list(Endpoints& endpoints, Duration timeout) {
   etcdserverpb::MemberListRequest request;
   request.set_linearizable(true);
-  return endpoints.ask<MemberListResponse>("/etcdserverpb.Cluster/MemberList", request, RetryPolicy::kIdempotent,
-                                           timeout);
+  return endpoints.ask(rpc::etcd::cluster::kMemberList, request, RetryPolicy::kIdempotent, timeout);
 }
 
 // Finds a member by its name or its hexadecimal id.
@@ -140,8 +139,7 @@ int list_members(Endpoints& endpoints, const Arguments& arguments) {
   auto members = list(endpoints, kLinearizableListTimeout);
   if (!members) {
     // Without a quorum, fall back to a server's local list, which may be stale.
-    const auto known =
-        endpoints.read<MemberListResponse>("/etcdserverpb.Cluster/MemberList", etcdserverpb::MemberListRequest());
+    const auto known = endpoints.read(rpc::etcd::cluster::kMemberList);
     if (!known) return report(members.error());
     print_progress(fmt::format("this is one server's list, which may be stale: {}", members.error().message));
     members = *known;
@@ -229,7 +227,7 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
     request.set_old_id(old->id());
     request.set_name(server_entry.name);
     request.set_address(address);
-    answer = endpoints.write<v1::AddMemberResponse>("/conclave.v1.Cluster/ReplaceMember", request);
+    answer = endpoints.write(rpc::cluster::kReplaceMember, request);
   } else {
     v1::AddMemberRequest request;
     request.set_name(server_entry.name);
@@ -237,7 +235,7 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
     request.set_learner(!votes);
     request.set_replica(arguments.replica || arguments.spare);
     request.set_spare(arguments.spare);
-    answer = endpoints.write<v1::AddMemberResponse>("/conclave.v1.Cluster/AddMember", request);
+    answer = endpoints.write(rpc::cluster::kAddMember, request);
   }
   if (!answer) {
     const std::string change = replaces ? fmt::format("replace member {} with", gone) : "add member";
@@ -276,7 +274,7 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
 }
 
 template <class Request, class Response>
-int change_member(Endpoints& endpoints, const Arguments& arguments, const char* path) {
+int change_member(Endpoints& endpoints, const Arguments& arguments, rpc::Method<Request, Response> method) {
   const auto members = list(endpoints, arguments.common.timeout);
   if (!members) return report(members.error());
   const auto member = find(*members, arguments.member);
@@ -290,7 +288,7 @@ int change_member(Endpoints& endpoints, const Arguments& arguments, const char* 
     return report({kNegativeResult, fmt::format("{} is a replica, which never votes", name_of(*member)),
                    fmt::format("Make it a spare first: `conclave member set {} --spare`.", name_of(*member))});
   }
-  const auto answer = endpoints.write<Response>(path, request);
+  const auto answer = endpoints.write(method, request);
   if (!answer) {
     const std::string change = fmt::format("{} member {}", kPromotes ? "promote" : "remove", name_of(*member));
     return report(explain_refusal(change, answer.error()));
@@ -315,8 +313,8 @@ int set_spare(Endpoints& endpoints, const Arguments& arguments) {
   v1::SetSpareRequest request;
   request.set_id(member->id());
   request.set_is_spare(arguments.spare);
-  const auto answer = endpoints.ask<v1::SetSpareResponse>("/conclave.v1.Cluster/SetSpare", request,
-                                                          RetryPolicy::kIdempotentWrite, arguments.common.timeout);
+  const auto answer =
+      endpoints.ask(rpc::cluster::kSetSpare, request, RetryPolicy::kIdempotentWrite, arguments.common.timeout);
   if (!answer) return report(explain_refusal("change member " + name_of(*member), answer.error()));
   if (arguments.json) {
     print_json(Json::object({{"id", json_hex(member->id())}, {"is_spare", arguments.spare}}));
@@ -340,8 +338,7 @@ int update(Endpoints& endpoints, const Arguments& arguments) {
   etcdserverpb::MemberUpdateRequest request;
   request.set_id(member->id());
   request.add_peerurls((secure ? "https://" : "http://") + wanted.address().text());
-  const auto answer =
-      endpoints.write<etcdserverpb::MemberUpdateResponse>("/etcdserverpb.Cluster/MemberUpdate", request);
+  const auto answer = endpoints.write(rpc::etcd::cluster::kMemberUpdate, request);
   if (!answer) return report(explain_refusal("update member " + name_of(*member), answer.error()));
   if (arguments.json) {
     print_json(Json::object({{"id", json_hex(member->id())}, {"members", json_array(answer->members(), json_of)}}));
@@ -364,7 +361,7 @@ Leader find_leader(Endpoints& endpoints, Duration timeout) {
   Leader leader;
   uint64_t term = 0;
   for (size_t i = 0; i < endpoints.size(); ++i) {
-    const Answer answer = endpoints.call_at(i, "/etcdserverpb.Maintenance/Status", {}, timeout);
+    const Answer answer = endpoints.call_at(i, rpc::etcd::maintenance::kStatus.path, {}, timeout);
     etcdserverpb::StatusResponse status;
     if (!answer.status.ok() || !status.ParseFromString(answer.message) || status.leader() == 0) continue;
     if (status.raftterm() < term) continue;
@@ -382,7 +379,7 @@ int transfer_to_any(Endpoints& endpoints, size_t endpoint, const std::vector<Mem
   for (const Member& target : targets) {
     etcdserverpb::MoveLeaderRequest request;
     request.set_targetid(target.id());
-    answer = endpoints.call_at(endpoint, "/etcdserverpb.Maintenance/MoveLeader", request.SerializeAsString(),
+    answer = endpoints.call_at(endpoint, rpc::etcd::maintenance::kMoveLeader.path, request.SerializeAsString(),
                                arguments.common.timeout);
     if (!answer.status.ok()) continue;
     if (arguments.json) {
@@ -478,19 +475,15 @@ void add_member(const Command& top) {
   verb =
       add_member_subcommand(member, "update", "change the peer address of a server that has moved", arguments, update);
   verb.add_required("SERVER", arguments->server_entry, "NAME=HOST:PORT; NAME may be its id");
-  verb = add_member_subcommand(
-      member, "rm", "remove a server, which then shuts down", arguments,
-      [](Endpoints& endpoints, const Arguments& given) {
-        return change_member<etcdserverpb::MemberRemoveRequest, etcdserverpb::MemberRemoveResponse>(
-            endpoints, given, "/etcdserverpb.Cluster/MemberRemove");
-      });
+  verb = add_member_subcommand(member, "rm", "remove a server, which then shuts down", arguments,
+                               [](Endpoints& endpoints, const Arguments& given) {
+                                 return change_member(endpoints, given, rpc::etcd::cluster::kMemberRemove);
+                               });
   verb.add_required("MEMBER", arguments->member, "the member's name or id");
-  verb = add_member_subcommand(
-      member, "promote", "promote a learner or a spare to a voter", arguments,
-      [](Endpoints& endpoints, const Arguments& given) {
-        return change_member<etcdserverpb::MemberPromoteRequest, etcdserverpb::MemberPromoteResponse>(
-            endpoints, given, "/etcdserverpb.Cluster/MemberPromote");
-      });
+  verb = add_member_subcommand(member, "promote", "promote a learner or a spare to a voter", arguments,
+                               [](Endpoints& endpoints, const Arguments& given) {
+                                 return change_member(endpoints, given, rpc::etcd::cluster::kMemberPromote);
+                               });
   verb.add_required("MEMBER", arguments->member, "the member's name or id");
   verb =
       add_member_subcommand(member, "replace", "remove one server and add another in a single change", arguments,

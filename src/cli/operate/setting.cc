@@ -64,10 +64,11 @@ void print(const v1::SettingsResponse& answer, bool json) {
 }
 
 template <class Request>
-int call_and_print(const Arguments& arguments, const char* path, const Request& request, RetryPolicy retry_policy) {
+int call_and_print(const Arguments& arguments, rpc::Method<Request, v1::SettingsResponse> method,
+                   const Request& request, RetryPolicy retry_policy) {
   auto endpoints = open_endpoints(arguments.common);
   if (!endpoints) return report(endpoints.error());
-  const auto answer = endpoints->ask<v1::SettingsResponse>(path, request, retry_policy, arguments.common.timeout);
+  const auto answer = endpoints->ask(method, request, retry_policy, arguments.common.timeout);
   if (!answer) return report(answer.error());
   print(*answer, arguments.json);
   return kOk;
@@ -88,8 +89,7 @@ void add_setting(const Command& top) {
   for (const Command& list : {setting.add_subcommand("ls", kListText), top.add_subcommand("settings", kListText)}) {
     add_common_flags(list, arguments);
     list.on_run([arguments] {
-      return call_and_print(*arguments, "/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest(),
-                            RetryPolicy::kIdempotent);
+      return call_and_print(*arguments, rpc::cluster::kGetSettings, v1::GetSettingsRequest(), RetryPolicy::kIdempotent);
     });
   }
   const Command verb = setting.add_subcommand(
@@ -101,7 +101,7 @@ void add_setting(const Command& top) {
   verb.on_run([arguments] {
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_clock_lease_reads(arguments->value == "on");
-    return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request, RetryPolicy::kIdempotentWrite);
+    return call_and_print(*arguments, rpc::cluster::kChangeSettings, request, RetryPolicy::kIdempotentWrite);
   });
   const Command quota = setting.add_subcommand("quota", "the memory limit for live keys and values on each server");
   add_common_flags(quota, arguments);
@@ -112,7 +112,7 @@ void add_setting(const Command& top) {
   quota.on_run([arguments] {
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_quota_bytes(arguments->bytes);
-    return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request, RetryPolicy::kIdempotentWrite);
+    return call_and_print(*arguments, rpc::cluster::kChangeSettings, request, RetryPolicy::kIdempotentWrite);
   });
   const Command timeout =
       setting.add_subcommand("election-timeout", "how long to wait for a silent leader before electing another");
@@ -124,7 +124,7 @@ void add_setting(const Command& top) {
       return report({kUsage, "the election timeout must be from 100ms to 10s", ""});
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_election_timeout_ms(static_cast<uint32_t>(to_milliseconds(arguments->duration)));
-    return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request, RetryPolicy::kIdempotentWrite);
+    return call_and_print(*arguments, rpc::cluster::kChangeSettings, request, RetryPolicy::kIdempotentWrite);
   });
   const Command replace =
       setting.add_subcommand("replace-after", "how long a voter may be down before a spare replaces it");
@@ -139,7 +139,7 @@ void add_setting(const Command& top) {
     if (const auto able = check_upkeep_level(*endpoints); !able) return report(able.error());
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_replace_after_ms(to_milliseconds(arguments->duration));
-    return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request, RetryPolicy::kIdempotentWrite);
+    return call_and_print(*arguments, rpc::cluster::kChangeSettings, request, RetryPolicy::kIdempotentWrite);
   });
   const Command level = setting.add_subcommand(
       "feature-level", "hold the level before an upgrade to allow a rollback; raise lets it rise again");
@@ -149,7 +149,7 @@ void add_setting(const Command& top) {
   level.on_run([arguments] {
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_hold_feature_level(arguments->value == "hold");
-    return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request, RetryPolicy::kIdempotentWrite);
+    return call_and_print(*arguments, rpc::cluster::kChangeSettings, request, RetryPolicy::kIdempotentWrite);
   });
 }
 

@@ -50,7 +50,7 @@ class Download {
     std::unique_ptr<net::ClientCall> call;
     endpoints_.run_on_loop([&] {
       call = endpoints_.calls().channel(endpoint_).open(
-          "/etcdserverpb.Maintenance/Snapshot",
+          rpc::etcd::maintenance::kSnapshot.path,
           {.on_message = [this](ByteView message) { on_chunk(message); },
            .on_finished = [this](const net::GrpcStatus& status) { on_finished(status); }});
       call->send({});

@@ -12,16 +12,15 @@
 namespace conclave::cli {
 namespace {
 
-constexpr std::string_view kSourceStatusPath = "/etcdserverpb.Maintenance/Status";
 // One server that lags or hangs must leave time for the others.
 constexpr Duration kSourceTimeout = std::chrono::seconds(2);
 constexpr Duration kSourceRetryPause = std::chrono::milliseconds(200);
 
-template <class Response>
-std::optional<Response> ask_source(Endpoints& endpoints, size_t endpoint, std::string_view path,
-                                   std::string_view request = {}) {
+template <class Request, class Response>
+std::optional<Response> ask_source(Endpoints& endpoints, size_t endpoint, rpc::Method<Request, Response> method,
+                                   const Request& request = Request()) {
   const Duration timeout = endpoints.size() == 1 ? endpoints.timeout() : kSourceTimeout;
-  const Answer answer = endpoints.call_at(endpoint, path, request, timeout);
+  const Answer answer = endpoints.call_at(endpoint, method.path, request.SerializeAsString(), timeout);
   Response response;
   if (!answer.status.ok() || !response.ParseFromString(answer.message)) return std::nullopt;
   return response;
@@ -35,8 +34,7 @@ std::optional<SnapshotSource> find_confirmed_source(Endpoints& endpoints, size_t
   while (true) {
     for (size_t i = 0; i < endpoints.size(); ++i) {
       const size_t endpoint = (first + i) % endpoints.size();
-      const auto members = ask_source<etcdserverpb::MemberListResponse>(
-          endpoints, endpoint, "/etcdserverpb.Cluster/MemberList", request.SerializeAsString());
+      const auto members = ask_source(endpoints, endpoint, rpc::etcd::cluster::kMemberList, request);
       if (members) return SnapshotSource{.endpoint = endpoint, .confirmed_revision = members->header().revision()};
     }
     // An election may be under way.
@@ -48,13 +46,14 @@ std::optional<SnapshotSource> find_confirmed_source(Endpoints& endpoints, size_t
 }  // namespace
 
 Outcome<std::vector<SnapshotSource>> find_snapshot_sources(Endpoints& endpoints) {
-  const Answer reached = endpoints.call(kSourceStatusPath, {}, RetryPolicy::kIdempotent, endpoints.timeout());
+  const Answer reached =
+      endpoints.call(rpc::etcd::maintenance::kStatus.path, {}, RetryPolicy::kIdempotent, endpoints.timeout());
   if (!reached.status.ok()) return std::unexpected(endpoints.failure_of(reached));
   if (const auto confirmed = find_confirmed_source(endpoints, reached.endpoint)) return std::vector{*confirmed};
 
   std::multimap<uint64_t, size_t, std::greater<>> by_applied_index;
   for (size_t i = 0; i < endpoints.size(); ++i) {
-    if (const auto status = ask_source<etcdserverpb::StatusResponse>(endpoints, i, kSourceStatusPath))
+    if (const auto status = ask_source(endpoints, i, rpc::etcd::maintenance::kStatus))
       by_applied_index.emplace(status->raftappliedindex(), i);
   }
   std::vector<SnapshotSource> sources;
@@ -65,8 +64,8 @@ Outcome<std::vector<SnapshotSource>> find_snapshot_sources(Endpoints& endpoints)
 }
 
 std::optional<int64_t> state_age_ms(Endpoints& endpoints, size_t endpoint) {
-  const auto status = ask_source<etcdserverpb::StatusResponse>(endpoints, endpoint, kSourceStatusPath);
-  const auto view = ask_source<v1::StatusResponse>(endpoints, endpoint, "/conclave.v1.Cluster/Status");
+  const auto status = ask_source(endpoints, endpoint, rpc::etcd::maintenance::kStatus);
+  const auto view = ask_source(endpoints, endpoint, rpc::cluster::kStatus);
   if (!status || !view) return std::nullopt;
   const auto server =
       std::ranges::find(view->servers(), fmt::format("{:x}", status->header().member_id()), &v1::ServerStatus::id);

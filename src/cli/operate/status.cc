@@ -62,7 +62,7 @@ struct Overview {
 Overview query_servers(Endpoints& endpoints, Duration timeout) {
   Overview overview;
   overview.servers.resize(endpoints.size());
-  const std::vector<Answer> answers = endpoints.call_at_each("/etcdserverpb.Maintenance/Status");
+  const std::vector<Answer> answers = endpoints.call_at_each(rpc::etcd::maintenance::kStatus.path);
   for (size_t i = 0; i < endpoints.size(); ++i) {
     ServerStatus& server = overview.servers[i];
     server.endpoint = endpoints.at(i).text();
@@ -77,7 +77,7 @@ Overview query_servers(Endpoints& endpoints, Duration timeout) {
   std::optional<etcdserverpb::MemberListResponse> members;
   for (size_t i = 0; i < endpoints.size() && !members; ++i) {
     if (!overview.servers[i].reachable()) continue;
-    const Answer answer = endpoints.call_at(i, "/etcdserverpb.Cluster/MemberList", {}, timeout);
+    const Answer answer = endpoints.call_at(i, rpc::etcd::cluster::kMemberList.path, {}, timeout);
     etcdserverpb::MemberListResponse list;
     if (answer.status.ok() && list.ParseFromString(answer.message)) members = std::move(list);
   }

@@ -44,7 +44,7 @@ class PlainKeyWriter {
   }
   Outcome<> flush() {
     close_batch();
-    ASSIGN_OR_RETURN(const auto answers, calls_.try_all(RestoreCalls::kTxn, std::exchange(requests_, {})));
+    ASSIGN_OR_RETURN(const auto answers, calls_.try_all(rpc::etcd::kv::kTxn.path, std::exchange(requests_, {})));
     for (const Answer& answer : answers) RETURN_IF_ERROR(calls_.parse<etcdserverpb::TxnResponse>(answer));
     return {};
   }

@@ -12,7 +12,6 @@
 namespace conclave::cli {
 namespace {
 
-constexpr std::string_view kRestoreRangePath = "/etcdserverpb.KV/Range";
 // Once it writes, the command waits out an outage for this many times --timeout.
 constexpr int kTimeoutsPerOutage = 6;
 constexpr Duration kPauseDuringOutage = std::chrono::milliseconds(250);
@@ -56,16 +55,11 @@ Outcome<std::vector<Answer>> RestoreCalls::try_all(std::string_view path, const 
   return answers;
 }
 
-Outcome<Answer> RestoreCalls::try_call(std::string_view path, const google::protobuf::MessageLite& request) {
-  ASSIGN_OR_RETURN(std::vector<Answer> answers, try_all(path, {request.SerializeAsString()}));
-  return std::move(answers.front());
-}
-
 Outcome<Answer> RestoreCalls::try_get(const std::string& key, int64_t revision) {
   etcdserverpb::RangeRequest request;
   request.set_key(key);
   request.set_revision(revision);
-  return try_call(kRestoreRangePath, request);
+  return try_call(rpc::etcd::kv::kRange, request);
 }
 
 Outcome<mvccpb::KeyValue> RestoreCalls::key_in(const Answer& answer) {
@@ -87,14 +81,14 @@ Outcome<> RestoreCalls::for_each_key(const std::string& prefix,
   const auto history = endpoints_.keep_to_one_history();
   while (true) {
     // A page of large values that follows small ones can exceed the size or the time of a call.
-    Answer answer =
-        endpoints_.call(kRestoreRangePath, request.SerializeAsString(), RetryPolicy::kIdempotent, endpoints_.timeout());
+    Answer answer = endpoints_.call(rpc::etcd::kv::kRange.path, request.SerializeAsString(), RetryPolicy::kIdempotent,
+                                    endpoints_.timeout());
     if (!answer.status.ok() && request.limit() > kFirstRestorePageKeys) {
       request.set_limit(kFirstRestorePageKeys);
       continue;
     }
     if (is_writing_ && is_passing_failure(answer)) {
-      ASSIGN_OR_RETURN(answer, try_call(kRestoreRangePath, request));
+      ASSIGN_OR_RETURN(answer, try_call(rpc::etcd::kv::kRange, request));
     }
     ASSIGN_OR_RETURN(const auto page, parse<etcdserverpb::RangeResponse>(answer));
     for (const mvccpb::KeyValue& kv : page.kvs()) visit(kv);

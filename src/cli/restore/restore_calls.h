@@ -17,7 +17,6 @@ namespace conclave::cli {
 
 class RestoreCalls {
  public:
-  static constexpr std::string_view kTxn = "/etcdserverpb.KV/Txn";
   // The servers' limit on a request.
   static constexpr size_t kRequestBytesMax = size_t{3} << 19;
   // A transaction holds at most this many keys, and is not extended beyond this size.
@@ -33,7 +32,11 @@ class RestoreCalls {
 
   // Makes the calls concurrently, and retries those that meet an outage. The answers may be refusals.
   [[nodiscard]] Outcome<std::vector<Answer>> try_all(std::string_view path, const std::vector<std::string>& requests);
-  [[nodiscard]] Outcome<Answer> try_call(std::string_view path, const google::protobuf::MessageLite& request);
+  template <class Request, class Response>
+  [[nodiscard]] Outcome<Answer> try_call(rpc::Method<Request, Response> method, const Request& request = Request()) {
+    ASSIGN_OR_RETURN(std::vector<Answer> answers, try_all(method.path, {request.SerializeAsString()}));
+    return std::move(answers.front());
+  }
   template <class Response>
   [[nodiscard]] Outcome<Response> parse(const Answer& answer) {
     if (!answer.status.ok()) return std::unexpected(endpoints_.failure_of(answer));
@@ -41,9 +44,9 @@ class RestoreCalls {
     if (response.ParseFromString(answer.message)) return response;
     return std::unexpected(endpoints_.unparsable_response_failure(answer.endpoint));
   }
-  template <class Response>
-  [[nodiscard]] Outcome<Response> call(std::string_view path, const google::protobuf::MessageLite& request) {
-    ASSIGN_OR_RETURN(const Answer answer, try_call(path, request));
+  template <class Request, class Response>
+  [[nodiscard]] Outcome<Response> call(rpc::Method<Request, Response> method, const Request& request) {
+    ASSIGN_OR_RETURN(const Answer answer, try_call(method, request));
     return parse<Response>(answer);
   }
 

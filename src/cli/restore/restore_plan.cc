@@ -112,7 +112,7 @@ class RestorePlanner {
   }
 
   Outcome<> find_closed_namespaces() {
-    ASSIGN_OR_RETURN(const Answer answer, calls_.try_call("/conclave.v1.Namespaces/List", v1::ListNamespaces()));
+    ASSIGN_OR_RETURN(const Answer answer, calls_.try_call(rpc::namespaces::kList));
     if (!answer.status.ok()) return {};  // The servers are older than namespaces.
     ASSIGN_OR_RETURN(const auto list, calls_.parse<v1::NamespaceList>(answer));
     const std::string& prefix = plan_.choices.prefix;
@@ -167,7 +167,7 @@ class RestorePlanner {
   Outcome<> check_root() {
     v1::ExportFacts request;
     request.set_prefix(std::string(kRestoreProgressPrefix));
-    ASSIGN_OR_RETURN(const Answer answer, calls_.try_call("/conclave.v1.Moves/Export", request));
+    ASSIGN_OR_RETURN(const Answer answer, calls_.try_call(rpc::moves::kExport, request));
     if (answer.status.code != net::grpc_code::kPermissionDenied) return {};
     return failed(kPermission, "only root may bring back tasks and dead letters",
                   "Nothing was changed. Leave out --tasks to restore the other keys.");

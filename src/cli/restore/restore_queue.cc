@@ -17,7 +17,6 @@
 namespace conclave::cli {
 namespace {
 
-constexpr std::string_view kImportFactsPath = "/conclave.v1.Moves/Import";
 // A call has 128 guards, and each task takes two.
 constexpr size_t kDelayedTasksPerCall = 60;
 constexpr size_t kFactsPerImport = 128;
@@ -69,7 +68,7 @@ Outcome<> QueueRestore::begin() {
   require_mod_revision(txn, key, queue_.progress.mod_revision());
   add_put_to(txn, key, progress_.encode());
   // The retry of a transaction that took effect fails its comparison, so only the key tells who has it.
-  RETURN_IF_ERROR(calls_.call<etcdserverpb::TxnResponse>(RestoreCalls::kTxn, txn));
+  RETURN_IF_ERROR(calls_.call(rpc::etcd::kv::kTxn, txn));
   RETURN_IF_ERROR(synchronize());
   for (const std::string& queue : queue_.paused) RETURN_IF_ERROR(pause(queue));
   return {};
@@ -82,12 +81,12 @@ Outcome<> QueueRestore::pause(const std::string& queue) {
   if (const auto found = saved_.queues.find(queue); found != saved_.queues.end())
     *create.mutable_settings() = found->second;
   create.mutable_settings()->set_paused(true);
-  ASSIGN_OR_RETURN(const Answer answer, calls_.try_call("/conclave.v1.Queues/Create", create));
+  ASSIGN_OR_RETURN(const Answer answer, calls_.try_call(rpc::queues::kCreate, create));
   if (!is_refused_with(answer, reason::kQueueDiffers)) RETURN_IF_ERROR(calls_.parse<v1::QueueCreated>(answer));
   v1::UpdateQueue update;
   update.set_name(queue);
   update.mutable_settings()->set_paused(true);
-  RETURN_IF_ERROR(calls_.call<v1::QueueUpdated>("/conclave.v1.Queues/Update", update));
+  RETURN_IF_ERROR(calls_.call(rpc::queues::kUpdate, update));
   return {};
 }
 
@@ -107,7 +106,7 @@ Outcome<> QueueRestore::synchronize() {
     if (progress_.run != run_) return taken_over(queue_.name);
     stored_value_ = stored.value();
     progress_created_at_ = stored.create_revision();
-    ASSIGN_OR_RETURN(const auto fenced, calls_.call<etcdserverpb::TxnResponse>(RestoreCalls::kTxn, next_step()));
+    ASSIGN_OR_RETURN(const auto fenced, calls_.call(rpc::etcd::kv::kTxn, next_step()));
     if (fenced.succeeded()) break;
   }
   RETURN_IF_ERROR(settle_attempt(calls_, queue_.name, progress_));
@@ -147,7 +146,7 @@ Outcome<> QueueRestore::finish() {
   RETURN_IF_ERROR(import_facts());
   while (true) {
     progress_.unfinished_since = 0;
-    ASSIGN_OR_RETURN(const auto stored, calls_.call<etcdserverpb::TxnResponse>(RestoreCalls::kTxn, next_step()));
+    ASSIGN_OR_RETURN(const auto stored, calls_.call(rpc::etcd::kv::kTxn, next_step()));
     if (stored.succeeded()) return {};
     RETURN_IF_ERROR(synchronize());
   }
@@ -198,7 +197,7 @@ Outcome<bool> QueueRestore::write_due_tasks() {
     for (; first < end; ++first) *txn.add_success()->mutable_request_txn() = conditional_write(plan_, *pending_[first]);
     all_bytes += requests.emplace_back(txn.SerializeAsString()).size();
   }
-  ASSIGN_OR_RETURN(const std::vector<Answer> answers, calls_.try_all(RestoreCalls::kTxn, requests));
+  ASSIGN_OR_RETURN(const std::vector<Answer> answers, calls_.try_all(rpc::etcd::kv::kTxn.path, requests));
   for (size_t i = 0; i < answers.size(); ++i) {
     ASSIGN_OR_RETURN(const auto response, calls_.parse<etcdserverpb::TxnResponse>(answers[i]));
     if (!response.succeeded()) return false;
@@ -255,14 +254,14 @@ Outcome<bool> QueueRestore::write_delayed_tasks() {
   progress_.attempt = {.name_prefix = name_prefix_, .first_task = pending_.front()->saved->task(), .last = last};
   etcdserverpb::TxnRequest announcement = next_step();
   require_pause(announcement);
-  ASSIGN_OR_RETURN(const auto announced, calls_.call<etcdserverpb::TxnResponse>(RestoreCalls::kTxn, announcement));
+  ASSIGN_OR_RETURN(const auto announced, calls_.call(rpc::etcd::kv::kTxn, announcement));
   if (!announced.succeeded()) return false;
 
   v1::EnqueueManyRequest request;
   session_.set_sequence(session_.sequence() + 1);
   *request.mutable_identity() = session_;
   *request.mutable_enqueue_many() = enqueue_request(count, announced.header().revision());
-  const Answer answer = calls_.endpoints().call("/conclave.v1.Queues/EnqueueMany", request.SerializeAsString(),
+  const Answer answer = calls_.endpoints().call(rpc::queues::kEnqueueMany.path, request.SerializeAsString(),
                                                 RetryPolicy::kNonIdempotent, calls_.endpoints().timeout());
   if (is_refused_with(answer, reason::kGuardFailed) || is_refused_with(answer, client::reason::kNameTaken)) {
     RETURN_IF_ERROR(drop_changed_tasks(count));
@@ -303,7 +302,7 @@ Outcome<> QueueRestore::forget_done_names(int64_t announced_at) {
     fact.set_task(pending_[i]->saved->task());
     fact.set_done_for_ms(0);
   }
-  RETURN_IF_ERROR(calls_.call<v1::FactsImported>(kImportFactsPath, request));
+  RETURN_IF_ERROR(calls_.call(rpc::moves::kImport, request));
   return {};
 }
 
@@ -313,7 +312,7 @@ Outcome<> QueueRestore::open_session() {
   request.set_secret(fmt::format("{:016x}{:016x}", random_word(), random_word()));
   request.set_ttl_ms(kRestoreSessionTtlMs);
   request.set_description(client::describe_own_session("conclave kv restore"));
-  RETURN_IF_ERROR(calls_.call<v1::SessionResponse>("/conclave.v1.Sessions/Open", request));
+  RETURN_IF_ERROR(calls_.call(rpc::sessions::kOpen, request));
   session_.set_session(request.session());
   session_.set_secret(request.secret());
   session_.set_incarnation(1);
@@ -324,7 +323,7 @@ void QueueRestore::close_session() {
   if (session_.session() == 0) return;
   session_.set_sequence(session_.sequence() + 1);
   // If this fails, the session expires soon.
-  (void)calls_.endpoints().call("/conclave.v1.Sessions/Close", session_.SerializeAsString(), RetryPolicy::kIdempotent,
+  (void)calls_.endpoints().call(rpc::sessions::kClose.path, session_.SerializeAsString(), RetryPolicy::kIdempotent,
                                 calls_.endpoints().timeout());
   session_.Clear();
 }
@@ -353,7 +352,7 @@ Outcome<> QueueRestore::import_facts() {
     for (const v1::Fact& fact : found->second->facts) *request.add_facts() = fact;
     requests.push_back(request.SerializeAsString());
   }));
-  ASSIGN_OR_RETURN(const std::vector<Answer> answers, calls_.try_all(kImportFactsPath, requests));
+  ASSIGN_OR_RETURN(const std::vector<Answer> answers, calls_.try_all(rpc::moves::kImport.path, requests));
   for (const Answer& answer : answers) {
     if (is_refused_with(answer, reason::kNotYet)) {
       print_progress(fmt::format(
