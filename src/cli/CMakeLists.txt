@@ -40,7 +40,7 @@ conclave_library(conclave_commands
     operate/status.cc operate/backup_ages.cc operate/snapshot_output.cc operate/snapshot_sources.cc
     restore/restore.cc restore/restore_calls.cc restore/restore_plan.cc restore/restore_progress.cc
     restore/restore_queue.cc restore/restore_report.cc
-    operate/may_stop.cc operate/zone_rules.cc
+    operate/may_stop.cc operate/zone_rules.cc calls/patient_caller.cc
     coordinate/schedule.cc coordinate/schedule_report.cc
   DEPENDS conclave_cli conclave_diagnosis conclave_mover conclave_server conclave_wal ZLIB::ZLIB
   LIGHTLY_OPTIMISED

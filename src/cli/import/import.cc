@@ -191,7 +191,7 @@ Outcome<> Import::copy_keys() {
     if (!kv) break;
     leases.insert(kv->lease());
     keys.push_back(std::move(*kv));
-    if (keys.size() % 1000 == 0) console_.show_progress(fmt::format("read {} of {} keys", keys.size(), reader.total()));
+    if (keys.size() % 1000 == 0) source_.show_progress(fmt::format("read {} of {} keys", keys.size(), reader.total()));
   }
   std::ranges::sort(keys, {}, [](const mvccpb::KeyValue& kv) { return kv.create_revision(); });
   // Renewing detects copied leases that have expired at the destination, so that copy() grants them again.
@@ -200,7 +200,7 @@ Outcome<> Import::copy_keys() {
   for (size_t i = 0; i < keys.size(); ++i) {
     const int64_t created = keys[i].create_revision();
     RETURN_IF_ERROR(writer_.put(std::move(keys[i]), created));
-    if (i % 100 == 99) console_.show_progress(fmt::format("wrote {} of {} keys", i + 1, keys.size()));
+    if (i % 100 == 99) source_.show_progress(fmt::format("wrote {} of {} keys", i + 1, keys.size()));
   }
   RETURN_IF_ERROR(writer_.flush());
   print_progress(fmt::format("copied {} and {} as of revision {}", format_count(keys.size(), "key"),
@@ -257,7 +257,7 @@ Outcome<> Import::catch_up(ImportChanges& changes) {
       last_advance = console_.now();
     }
     if (target - copied_revision_ > 10'000) {
-      console_.show_progress(fmt::format("{} behind the source", format_count(target - copied_revision_, "revision")));
+      source_.show_progress(fmt::format("{} behind the source", format_count(target - copied_revision_, "revision")));
     }
   }
   return leases_.revoke_ended();
@@ -281,13 +281,13 @@ Outcome<> Import::follow() {
     }
     RETURN_IF_ERROR(catch_up(changes));
     if (!console_.is_switch_requested()) {
-      console_.show_progress(fmt::format("in sync with the source at revision {}", copied_revision_), 10s);
+      source_.show_progress(fmt::format("in sync with the source at revision {}", copied_revision_), 10s);
       continue;
     }
     // Only puts delay the cutover. Deletes do not, because the leases of the stopped clients keep expiring.
     const Instant put_before = last_put_at_;
     if (console_.now() - put_before < kQuietTimeBeforeSwitch) {
-      console_.show_progress(fmt::format(
+      source_.show_progress(fmt::format(
           "the switch waits until no client writes to the source, which is at revision {}", copied_revision_));
       continue;
     }

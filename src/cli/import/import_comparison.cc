@@ -50,7 +50,6 @@ Outcome<size_t> compare_clusters(ImportConnection& source, int64_t source_revisi
   ASSIGN_OR_RETURN(const int64_t destination_revision, destination.revision());
   RevisionReader originals(source, source_revision);
   RevisionReader copies(destination, destination_revision);
-  ImportConsole& console = source.console();
   ASSIGN_OR_RETURN(auto original, originals.next());
   ASSIGN_OR_RETURN(auto copy, copies.next());
   Differences differences;
@@ -68,7 +67,7 @@ Outcome<size_t> compare_clusters(ImportConnection& source, int64_t source_revisi
       if (copy->create_revision() <= source_revision) differences.add(copy->key(), "has a revision that is too low");
       creations.push_back({original->create_revision(), copy->create_revision(), copy->key()});
       if (creations.size() % 1000 == 0) {
-        console.show_progress(fmt::format("compared {} of {} keys", creations.size(), originals.total()));
+        source.show_progress(fmt::format("compared {} of {} keys", creations.size(), originals.total()));
       }
     }
     if (takes_original) {

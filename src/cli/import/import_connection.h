@@ -6,19 +6,18 @@
 
 #include <cstdint>
 #include <memory>
-#include <optional>
 #include <set>
 #include <string>
 #include <vector>
 
-#include "cli/calls/endpoints.h"
+#include "cli/calls/patient_caller.h"
 #include "cli/framework/event_waiter.h"
 #include "cli/framework/outcome.h"
 #include "etcd/rpc.pb.h"
 
 namespace conclave::cli {
 
-// Handles the import's signals, terminal input and progress messages. Construct it before starting any thread.
+// Handles the import's signals and terminal input. Construct it before starting any thread.
 class ImportConsole {
  public:
   enum class Job : uint8_t { kImport, kMove };
@@ -28,9 +27,6 @@ class ImportConsole {
   [[nodiscard]] Outcome<> pause(Duration duration);
   // Returns whether the user has asked for the cutover, by sending SIGUSR1 or by typing "switch".
   [[nodiscard]] bool is_switch_requested() const { return is_switch_requested_; }
-  // Prints a progress message, unless it repeats the previous message or less than `interval` has passed since that
-  // one.
-  void show_progress(const std::string& text, Duration interval = std::chrono::seconds(2));
   [[nodiscard]] Instant now() { return clock_.now(); }
 
  private:
@@ -40,12 +36,10 @@ class ImportConsole {
   const EventWaiter waiter_;
   env::PosixClock clock_;
   bool is_switch_requested_ = false;
-  std::string last_text_;
-  Instant last_shown_ = clock_.now();
 };
 
-// A connection to the source or the destination cluster. It makes idempotent calls, and retries them during outages.
-class ImportConnection {
+// A connection to the source or the destination cluster.
+class ImportConnection final : public PatientCaller {
  public:
   // The default hints name the usual connection flags, so a cluster that other flags name needs hints of its own.
   struct Side {
@@ -58,26 +52,11 @@ class ImportConnection {
   ImportConnection(Side side, std::vector<Endpoint> endpoints, std::shared_ptr<const net::Credentials> login,
                    Duration timeout, ImportConsole& console);
 
-  // Sets how long calls are retried during an outage. It is zero initially, so that a wrong address fails at once.
-  void set_outage_timeout(Duration outage_timeout) { outage_timeout_ = outage_timeout; }
   [[nodiscard]] Outcome<> log_in();
-
-  template <class Request, class Response>
-  [[nodiscard]] Outcome<Response> call(rpc::Method<Request, Response> method, const Request& request = Request()) {
-    ASSIGN_OR_RETURN(const std::vector<Answer> answers, call_all(method.path, {request.SerializeAsString()}));
-    Response response;
-    if (!response.ParseFromString(answers.front().message)) {
-      return std::unexpected(endpoints_.unparsable_response_failure(answers.front().endpoint));
-    }
-    return response;
-  }
-  // Makes the calls concurrently until each has succeeded, or has failed with the gRPC code `acceptable`.
-  [[nodiscard]] Outcome<std::vector<Answer>> call_all(std::string_view path, const std::vector<std::string>& requests,
-                                                      uint32_t acceptable = net::grpc_code::kOk);
-  // Prepares to retry a failed call, by pausing or by logging in again. Returns a failure if the call should not be
-  // retried.
-  [[nodiscard]] Outcome<> recover_from(const Answer& answer);
-  void record_success();
+  // Logs in again if the token has expired.
+  [[nodiscard]] Outcome<> recover_from(const Answer& answer) override;
+  void record_success() override;
+  [[nodiscard]] Outcome<> pause(Duration duration) override { return console_.pause(duration); }
 
   // Returns the current revision, with a linearizable read.
   [[nodiscard]] Outcome<int64_t> revision();
@@ -85,44 +64,16 @@ class ImportConnection {
   // The cluster's id, which is zero until revision() has been called.
   [[nodiscard]] uint64_t cluster_id() const { return cluster_id_; }
 
-  [[nodiscard]] const char* name() const { return side_.name; }
-  [[nodiscard]] Endpoints& endpoints() { return endpoints_; }
-  [[nodiscard]] Duration timeout() const { return timeout_; }
   [[nodiscard]] ImportConsole& console() { return console_; }
 
  private:
-  [[nodiscard]] Failure failure_for(const Answer& answer) const;
-  [[nodiscard]] Outcome<> pause_before_retry(const Answer& answer);
+  [[nodiscard]] Failure failure_for(const Answer& answer) override;
 
   const Side side_;
-  Endpoints endpoints_;
   const std::shared_ptr<const net::Credentials> login_;
-  const Duration timeout_;
   ImportConsole& console_;
-  Duration outage_timeout_{};
-  std::optional<Instant> failing_since_;
   int logins_without_success_ = 0;
   uint64_t cluster_id_ = 0;
-};
-
-// Reads all keys with a prefix at one revision, in the order of the keys and a page at a time. With revision zero, each
-// page is read at the newest one.
-class RevisionReader {
- public:
-  RevisionReader(ImportConnection& link, int64_t revision, std::string_view prefix = {});
-  // Returns nullopt after the last key.
-  [[nodiscard]] Outcome<std::optional<mvccpb::KeyValue>> next();
-  // The total number of keys, which is zero until next() has been called.
-  [[nodiscard]] int64_t total() const { return total_; }
-
- private:
-  [[nodiscard]] Outcome<> read_page();
-
-  ImportConnection& link_;
-  etcdserverpb::RangeRequest request_;
-  etcdserverpb::RangeResponse page_;
-  int position_ = 0;
-  int64_t total_ = 0;
 };
 
 // In etcd's API, a single zero byte is the lowest key. As a range end, it means no upper bound.

@@ -191,7 +191,7 @@ Outcome<> Move::drive(Job job) {
                       .name = name_,
                       .grace = arguments_.grace,
                       .on_achieved = [](const std::string& text) { print_progress(text); },
-                      .on_busy = [&console](const std::string& text) { console.show_progress(text); }});
+                      .on_busy = [this](const std::string& text) { source_.show_progress(text); }});
   Outcome<mover::Next> next = mover.look();
   while (next && !std::holds_alternative<mover::End>(*next)) {
     if (const auto* const call = std::get_if<mover::Call>(&*next)) {

@@ -66,7 +66,9 @@ class PlainKeyWriter {
 
 // The queues are paused first, so that one which cannot be paused stops the command before it has written a key.
 Outcome<> apply_restore(RestoreCalls& calls, const server::SavedKeys& saved, RestorePlan& plan) {
-  calls.begin_writing();
+  // Until now nothing was written, so an outage has failed the command at once.
+  constexpr int kTimeoutsPerOutage = 6;
+  calls.set_outage_timeout(calls.timeout() * kTimeoutsPerOutage);
   std::deque<QueueRestore> queues;
   for (const PlannedQueue& queue : plan.queues) RETURN_IF_ERROR(queues.emplace_back(calls, saved, plan, queue).begin());
   PlainKeyWriter writer(calls);

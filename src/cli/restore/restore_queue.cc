@@ -267,7 +267,7 @@ Outcome<bool> QueueRestore::write_delayed_tasks() {
     RETURN_IF_ERROR(drop_changed_tasks(count));
     return false;
   }
-  if (is_passing_failure(answer) || is_refused_with(answer, client::reason::kSessionExpired) ||
+  if (is_outage(answer) || is_refused_with(answer, client::reason::kSessionExpired) ||
       is_refused_with(answer, client::reason::kSessionClosed)) {
     close_session();
     return false;
