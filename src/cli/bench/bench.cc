@@ -89,7 +89,7 @@ int run_until_signal(net::Loop& loop) {
   return signal;
 }
 
-int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*make)(BenchContext&)) {
+Outcome<> run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*make)(BenchContext&)) {
   BenchContext context(options);
   const std::unique_ptr<BenchLoad> load = make(context);
   net::Loop& loop = context.loop();
@@ -117,21 +117,21 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
   });
   const int signal = run_until_signal(loop);
   loop.cancel(end);
-  if (const auto& refusal = context.meter().refusal) return report(*refusal);
+  if (const auto& refusal = context.meter().refusal) return std::unexpected(*refusal);
   if (signal != 0) {
     load->clean_up();
     std::raise(signal);
-    return 128 + signal;  // A container's first process does not die of its own signal.
+    return exit_with(128 + signal);  // A container's first process does not die of its own signal.
   }
   if (!prepared) {
     load->clean_up();
-    return report({kUnavailable, fmt::format("the load could not be prepared: {}", context.meter().first_error), ""});
+    return failed(kUnavailable, fmt::format("the load could not be prepared: {}", context.meter().first_error));
   }
   context.meter().record_final_silence(loop.now() - last_progress_at);
   print(options, context.meter(), json);
   std::fflush(stdout);
   load->clean_up();
-  return context.meter().operations == 0 ? kUnavailable : kOk;
+  return exit_with(context.meter().operations == 0 ? kUnavailable : kOk);
 }
 
 // Logs in once, so that the load sends a token as client libraries do. If no user is given, it fails if the cluster
@@ -240,22 +240,16 @@ void add_bench(const Command& top) {
                       "connections, spread over the endpoints (default 16)");
     added.add_string("--prefix", "PREFIX", options.prefix, "where its keys, locks and queues go (default bench/)");
     added.add_switch("--json", arguments->json, "also print the results as a last line of JSON");
-    added.on_run([arguments, make, name] {
-      auto parsed = load_endpoints(arguments->common);
-      if (!parsed) {
-        return report(usage_failure(parsed.error()));
-      }
+    added.on_run([arguments, make, name]() -> Outcome<> {
+      ASSIGN_OR_RETURN(auto parsed, outcome_of(load_endpoints(arguments->common), usage_failure));
       BenchOptions& given = arguments->options;
-      given.endpoints = std::move(*parsed);
+      given.endpoints = std::move(parsed);
       if (given.workload.empty()) given.workload = name;
       if (given.run_duration <= Duration::zero()) {
-        return report({kUsage, "--for must be positive", ""});
+        return failed(kUsage, "--for must be positive");
       }
-      const auto token = token_for(given.endpoints, arguments->common.timeout);
-      if (!token) {
-        return report(token.error());
-      }
-      given.token = *token;
+      ASSIGN_OR_RETURN(const auto token, token_for(given.endpoints, arguments->common.timeout));
+      given.token = token;
       return run(given, arguments->json, make);
     });
     return added;

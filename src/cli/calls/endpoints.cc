@@ -329,9 +329,8 @@ Failure Endpoints::unparsable_response_failure(size_t endpoint) const {
 }
 
 Outcome<Endpoints> open_endpoints(const ConnectionFlags& common) {
-  auto endpoints = load_endpoints(common);
-  if (!endpoints) return std::unexpected(usage_failure(endpoints.error()));
-  return Endpoints(std::move(*endpoints), common.timeout);
+  ASSIGN_OR_RETURN(auto endpoints, outcome_of(load_endpoints(common), usage_failure));
+  return Endpoints(std::move(endpoints), common.timeout);
 }
 
 }  // namespace conclave::cli

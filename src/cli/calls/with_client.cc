@@ -10,13 +10,18 @@ Instant boot_clock_now() {
   return clock.now();
 }
 
-int report_error(const client::Error& error, const std::string& hint) {
-  if (client::is_access_refusal(error.reason)) return report(access_failure(error.reason, error.message));
-  if (error.reason == client::reason::kClustersDiffer) return report({kUnavailable, error.message, ""});
-  ExitCode code = kUnavailable;
-  if (error.kind == client::ErrorKind::kRejected) code = reason::is_bad_input(error.reason) ? kUsage : kNegativeResult;
-  if (error.kind == client::ErrorKind::kOutcomeUnknown) code = kOutcomeUnknown;
-  return report({code, error.message, hint});
+Failure client_failure(const client::Error& error) {
+  if (client::is_access_refusal(error.reason)) return access_failure(error.reason, error.message);
+  Failure failure{kUnavailable, error.message, ""};
+  if (error.reason == client::reason::kClustersDiffer) return failure;
+  if (error.kind == client::ErrorKind::kRejected)
+    failure.code = reason::is_bad_input(error.reason) ? kUsage : kNegativeResult;
+  if (error.kind == client::ErrorKind::kOutcomeUnknown) failure.code = kOutcomeUnknown;
+  if (error.reason == client::reason::kNoPool)
+    failure.hint = "`conclave pool create` creates one, `conclave pool status` lists them";
+  if (error.reason == client::reason::kNoQueue)
+    failure.hint = "`conclave queue create` creates one, `conclave queue status` lists them";
+  return failure;
 }
 
 client::ClientOptions client_options(const ConnectionFlags& common, Duration request_timeout) {
@@ -31,6 +36,13 @@ client::ClientOptions client_options(const ConnectionFlags& common, Duration req
           .user = login.user,
           .password = is_trimmed ? login.untrimmed_password : login.password,
           .trim_password = is_trimmed};
+}
+
+Outcome<client::Client> open_client(const ConnectionFlags& common, Duration request_timeout) {
+  RETURN_IF_ERROR(outcome_of(load_endpoints(common), usage_failure));
+  auto client = client::Client::open(client_options(common, request_timeout));
+  if (!client) return failed(kUsage, client.error().message);
+  return std::move(*client);
 }
 
 std::string strip_trailing_slashes(std::string_view typed) {

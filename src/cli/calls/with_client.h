@@ -4,6 +4,7 @@
 #include <chrono>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "cli/calls/endpoints.h"
 #include "cli/framework/exit_code.h"
@@ -21,22 +22,18 @@ inline constexpr Duration kTtlMax = std::chrono::hours(24);
 
 // Reads the clock that keeps running during system suspend.
 [[nodiscard]] Instant boot_clock_now();
-// Prints an error of the client library and returns the matching exit code.
-int report_error(const client::Error& error, const std::string& hint = {});
+[[nodiscard]] Failure client_failure(const client::Error& error);
+template <class T>
+[[nodiscard]] Outcome<T> outcome_of(std::expected<T, client::Error> result) {
+  return outcome_of(std::move(result), client_failure);
+}
 // Removes the slashes that users often type because groups, pools and queues look like directories.
 [[nodiscard]] std::string strip_trailing_slashes(std::string_view typed);
 
 // Converts the connection flags to client options. Call load_endpoints() first, which reads the password.
 [[nodiscard]] client::ClientOptions client_options(const ConnectionFlags& common, Duration request_timeout);
 
-// Opens a client, calls `use` with it, and returns the exit code.
-template <class Use>
-int with_client(const ConnectionFlags& common, Duration request_timeout, Use use) {
-  const auto endpoints = load_endpoints(common);
-  if (!endpoints) return report(usage_failure(endpoints.error()));
-  auto client = client::Client::open(client_options(common, request_timeout));
-  if (!client) return report({kUsage, client.error().message, ""});
-  return use(*client);
-}
+// Fails with kUsage if the flags are wrong. The client starts a thread.
+[[nodiscard]] Outcome<client::Client> open_client(const ConnectionFlags& common, Duration request_timeout);
 
 }  // namespace conclave::cli

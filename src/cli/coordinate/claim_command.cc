@@ -119,10 +119,7 @@ class ClaimCommand {
                         : arguments_.wait < Duration::zero() ? kNever
                                                              : now() + arguments_.wait;
     auto acquired = acquire();
-    if (!acquired) {
-      if (!acquired.error().message.empty()) report(acquired.error());
-      return acquired.error().code;
-    }
+    if (!acquired) return exit_code_of(std::unexpected(acquired.error()));
     const client::Held& hold = acquired->held();
     // Wake the main thread when the lock is lost.
     const std::stop_callback lost(hold.stop_token(), [this] { waiter_.notify(); });
@@ -412,49 +409,47 @@ void ClaimCommand::release(Claim& claim) {
 
 }  // namespace
 
-int run_claim_command(const ClaimArguments& arguments) {
+Outcome<> run_claim_command(const ClaimArguments& arguments) {
   StopTimes times = StopTimes::for_ttl(arguments.ttl);
   if (arguments.grace >= Duration::zero()) times.grace = arguments.grace;
   if (arguments.name.empty()) {
-    return report({kUsage, fmt::format("the {}'s name is empty", arguments.candidacy ? "election" : "lock"), ""});
+    return failed(kUsage, fmt::format("the {}'s name is empty", arguments.candidacy ? "election" : "lock"));
   }
   if (arguments.candidacy && arguments.candidacy->value.size() > kValueBytesMax) {
-    return report({kUsage, "--value must be at most 64 KiB", ""});
+    return failed(kUsage, "--value must be at most 64 KiB");
   }
   if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax) {
-    return report({kUsage, fmt::format("--ttl must be between {} and {}", describe(kTtlMin), describe(kTtlMax)), ""});
+    return failed(kUsage, fmt::format("--ttl must be between {} and {}", describe(kTtlMin), describe(kTtlMax)));
   }
-  if (arguments.ttl <= 2 * times.grace) return report({kUsage, "--ttl must be more than twice --grace", ""});
+  if (arguments.ttl <= 2 * times.grace) return failed(kUsage, "--ttl must be more than twice --grace");
   if (times.grace < 2 * times.margin) {
-    return report({kUsage, fmt::format("--grace must be at least {}", describe(2 * times.margin)), ""});
+    return failed(kUsage, fmt::format("--grace must be at least {}", describe(2 * times.margin)));
   }
   if (arguments.lock_delay > kLockDelayMax) {
-    return report({kUsage, fmt::format("--lock-delay must be at most {}", describe(kLockDelayMax)), ""});
+    return failed(kUsage, fmt::format("--lock-delay must be at most {}", describe(kLockDelayMax)));
   }
   if (arguments.note.size() > kNoteBytesMax || !is_utf8(arguments.note)) {
-    return report({kUsage, "--note must be text of at most 256 bytes", ""});
+    return failed(kUsage, "--note must be text of at most 256 bytes");
   }
   if (arguments.once_per >= Duration::zero()) {
     if (const auto valid = client::check_period(milliseconds_of(arguments.once_per)); !valid)
-      return report({kUsage, "--once-per: " + valid.error().message, ""});
-    if (arguments.command.empty()) return report({kUsage, "--once-per needs a command after --", ""});
+      return failed(kUsage, "--once-per: " + valid.error().message);
+    if (arguments.command.empty()) return failed(kUsage, "--once-per needs a command after --");
   }
-  auto endpoints = load_endpoints(arguments.common);
-  if (!endpoints) return report(usage_failure(endpoints.error()));
+  ASSIGN_OR_RETURN(auto endpoints, outcome_of(load_endpoints(arguments.common), usage_failure));
   std::optional<Guardian> guardian;
   if (!arguments.command.empty()) {
-    auto started = Guardian::start();
-    if (!started) return report({kLocalIo, started.error().message, ""});
-    guardian.emplace(std::move(*started));
+    ASSIGN_OR_RETURN(Guardian started, outcome_of(Guardian::start(), local_failure));
+    guardian.emplace(std::move(started));
   }
   const EventWaiter waiter;
   // The client starts a thread, so it must be opened after the guardian's fork.
   auto client =
       client::Client::open(client_options(arguments.common, std::min(arguments.common.timeout, kOpenAttemptTimeout)));
-  if (!client) return report({kUsage, client.error().message, ""});
-  return ClaimCommand(arguments, times, std::move(*endpoints), std::move(*client), waiter,
-                      guardian ? &*guardian : nullptr)
-      .run();
+  if (!client) return failed(kUsage, client.error().message);
+  return exit_with(
+      ClaimCommand(arguments, times, std::move(endpoints), std::move(*client), waiter, guardian ? &*guardian : nullptr)
+          .run());
 }
 
 }  // namespace conclave::cli

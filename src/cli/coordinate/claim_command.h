@@ -40,7 +40,7 @@ struct ClaimArguments {
   Duration once_per{-1};  // negative if the command runs each time
 };
 
-// Returns the exit code. Call it before starting any thread.
-[[nodiscard]] int run_claim_command(const ClaimArguments& arguments);
+// Call it before starting any thread.
+[[nodiscard]] Outcome<> run_claim_command(const ClaimArguments& arguments);
 
 }  // namespace conclave::cli

@@ -40,28 +40,25 @@ struct Arguments {
   bool json = false;
 };
 
-template <class Use>
-int with_group(const Arguments& arguments, Duration request_timeout, Use use) {
-  if (!is_utf8(arguments.group) || !is_utf8(arguments.member)) return report({kUsage, "names must be valid UTF-8", ""});
-  return with_client(arguments.common, request_timeout, use);
+Outcome<client::Client> client_for_group(const Arguments& arguments) {
+  if (!is_utf8(arguments.group) || !is_utf8(arguments.member)) return failed(kUsage, "names must be valid UTF-8");
+  return open_client(arguments.common, arguments.common.timeout);
 }
 
 // ---- leave, view, watch, wait ----
 
 // Removes a member by deleting its key, whichever session owns it.
-int run_leave(const Arguments& arguments) {
-  return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
-    const auto view = client.view_group(arguments.group);
-    if (!view) return report_error(view.error());
-    const auto member = std::ranges::find(view->members, arguments.member, &client::Member::name);
-    if (member == view->members.end()) {
-      return report(
-          {kNegativeResult, fmt::format("'{}' is not a member of '{}'", arguments.member, arguments.group), ""});
-    }
-    const std::string key = arguments.group + "/" + arguments.member;
-    const auto left = client.kv().commit({.when = {{.key = key, .create_revision = member->since}}, .erasures = {key}});
-    return left ? static_cast<int>(kOk) : report_error(left.error());
-  });
+Outcome<> run_leave(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(client::Client client, client_for_group(arguments));
+  ASSIGN_OR_RETURN(const auto view, outcome_of(client.view_group(arguments.group)));
+  const auto member = std::ranges::find(view.members, arguments.member, &client::Member::name);
+  if (member == view.members.end()) {
+    return failed(kNegativeResult, fmt::format("'{}' is not a member of '{}'", arguments.member, arguments.group));
+  }
+  const std::string key = arguments.group + "/" + arguments.member;
+  RETURN_IF_ERROR(
+      outcome_of(client.kv().commit({.when = {{.key = key, .create_revision = member->since}}, .erasures = {key}})));
+  return {};
 }
 
 Json json_of(const client::Member& member) {
@@ -90,13 +87,11 @@ void print_view(const client::GroupView& view, bool json) {
   fmt::print("{}", table.text());
 }
 
-int run_view(const Arguments& arguments) {
-  return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
-    const auto view = client.view_group(arguments.group);
-    if (!view) return report_error(view.error());
-    print_view(*view, arguments.json);
-    return static_cast<int>(kOk);
-  });
+Outcome<> run_view(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(client::Client client, client_for_group(arguments));
+  ASSIGN_OR_RETURN(const auto view, outcome_of(client.view_group(arguments.group)));
+  print_view(view, arguments.json);
+  return {};
 }
 
 // `shown` has the members that the lines so far have left in the group.
@@ -127,51 +122,48 @@ void print_change(const client::GroupChange& change, bool json, std::map<std::st
   std::fflush(stdout);
 }
 
-int run_watch(const Arguments& arguments) {
+Outcome<> run_watch(const Arguments& arguments) {
   const EventWaiter waiter;
-  return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
-    std::map<std::string, client::Member> shown;
-    std::mutex mutex;
-    std::optional<client::Error> error;
-    // Fail immediately if the cluster is unreachable. The watch alone would retry forever.
-    if (const auto first = client.view_group(arguments.group); !first) return report_error(first.error());
-    const client::GroupWatch watch = client.watch_group(arguments.group,
-                                                        [&](const client::GroupChange& change) {
-                                                          print_change(change, arguments.json, shown);
-                                                          // The reader of the output is gone.
-                                                          if (std::ferror(stdout) != 0) waiter.notify();
-                                                        },
-                                                        {.on_error = [&](const client::Error& why) {
-                                                          const std::lock_guard lock(mutex);
-                                                          error = why;
-                                                          waiter.notify();
-                                                        }});
-    while (true) {
-      const Wakeup wakeup = waiter.wait(kNever);
-      if (is_termination_signal(wakeup.signal) || std::ferror(stdout) != 0) return static_cast<int>(kOk);
-      const std::lock_guard lock(mutex);
-      if (error) return report_error(*error);
-    }
-  });
+  ASSIGN_OR_RETURN(client::Client client, client_for_group(arguments));
+  std::map<std::string, client::Member> shown;
+  std::mutex mutex;
+  std::optional<client::Error> error;
+  // Fail immediately if the cluster is unreachable. The watch alone would retry forever.
+  RETURN_IF_ERROR(outcome_of(client.view_group(arguments.group)));
+  const client::GroupWatch watch = client.watch_group(arguments.group,
+                                                      [&](const client::GroupChange& change) {
+                                                        print_change(change, arguments.json, shown);
+                                                        // The reader of the output is gone.
+                                                        if (std::ferror(stdout) != 0) waiter.notify();
+                                                      },
+                                                      {.on_error = [&](const client::Error& why) {
+                                                        const std::lock_guard lock(mutex);
+                                                        error = why;
+                                                        waiter.notify();
+                                                      }});
+  while (true) {
+    const Wakeup wakeup = waiter.wait(kNever);
+    if (is_termination_signal(wakeup.signal) || std::ferror(stdout) != 0) return {};
+    const std::lock_guard lock(mutex);
+    if (error) return std::unexpected(client_failure(*error));
+  }
 }
 
-int run_wait(const Arguments& arguments) {
-  return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
-    if (const auto first = client.view_group(arguments.group); !first) return report_error(first.error());
-    client::WaitOptions options;
-    if (arguments.wait >= Duration::zero()) options.timeout = std::max(milliseconds_of(arguments.wait), 1ms);
-    const auto view = client.wait_members(arguments.group, arguments.members, options);
-    if (view) {
-      print_view(*view, arguments.json);
-      return static_cast<int>(kOk);
-    }
-    if (view.error().reason != client::reason::kTimedOut) return report_error(view.error());
-    const auto there = client.view_group(arguments.group);
-    return report({kNotAcquired,
-                   fmt::format("timed out waiting for {} in '{}'{}", format_count(arguments.members, "member"),
-                               arguments.group, there ? fmt::format("; it has {}", there->members.size()) : ""),
-                   ""});
-  });
+Outcome<> run_wait(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(client::Client client, client_for_group(arguments));
+  RETURN_IF_ERROR(outcome_of(client.view_group(arguments.group)));
+  client::WaitOptions options;
+  if (arguments.wait >= Duration::zero()) options.timeout = std::max(milliseconds_of(arguments.wait), 1ms);
+  const auto view = client.wait_members(arguments.group, arguments.members, options);
+  if (view) {
+    print_view(*view, arguments.json);
+    return {};
+  }
+  if (view.error().reason != client::reason::kTimedOut) return std::unexpected(client_failure(view.error()));
+  const auto there = client.view_group(arguments.group);
+  return failed(kNotAcquired,
+                fmt::format("timed out waiting for {} in '{}'{}", format_count(arguments.members, "member"),
+                            arguments.group, there ? fmt::format("; it has {}", there->members.size()) : ""));
 }
 
 void add_join(const Command& group, std::vector<std::string> after_dashes) {
@@ -201,7 +193,7 @@ void add_group(const Command& top, std::vector<std::string> after_dashes) {
   const Command group = top.add_subcommand("group", "join groups and discover their members");
   group.require_subcommand();
   const auto arguments = std::make_shared<Arguments>();
-  const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&)) {
+  const auto add = [&](const char* name, const char* text, Outcome<> (*run)(const Arguments&)) {
     const Command verb = group.add_subcommand(name, text);
     add_connection_flags(verb, arguments->common);
     verb.add_required("GROUP", arguments->group, kGroupHelp);

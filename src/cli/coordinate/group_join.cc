@@ -201,7 +201,7 @@ class JoinCommand {
   // Stops trying to join after `error`. A command that is already running keeps running, without being a member
   // of the group.
   std::optional<int> give_up(const client::Error& error) {
-    if (!has_command_) return report_error(error);
+    if (!has_command_) return report(client_failure(error));
     print_progress(fmt::format("'{}' cannot join: {}", arguments_.member, error.message));
     has_left_permanently_ = true;
     return {};
@@ -275,26 +275,23 @@ class JoinCommand {
 
 }  // namespace
 
-int run_group_join(const JoinArguments& arguments) {
+Outcome<> run_group_join(const JoinArguments& arguments) {
   if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax) {
-    return report({kUsage, "--ttl must be between 2s and 24h", ""});
+    return failed(kUsage, "--ttl must be between 2s and 24h");
   }
-  if (arguments.check_interval < kCheckIntervalMin) return report({kUsage, "--check-every must be at least 100ms", ""});
-  if (!is_utf8(arguments.group) || !is_utf8(arguments.member)) return report({kUsage, "names must be valid UTF-8", ""});
+  if (arguments.check_interval < kCheckIntervalMin) return failed(kUsage, "--check-every must be at least 100ms");
+  if (!is_utf8(arguments.group) || !is_utf8(arguments.member)) return failed(kUsage, "names must be valid UTF-8");
   // This may ask for a password, which only the original process can read from the terminal.
-  if (const auto endpoints = load_endpoints(arguments.common); !endpoints)
-    return report(usage_failure(endpoints.error()));
+  RETURN_IF_ERROR(outcome_of(load_endpoints(arguments.common), usage_failure));
   std::optional<Guardian> guardian;
   if (!arguments.command.empty()) {
-    auto started = Guardian::start();
-    if (!started) return report({kLocalIo, started.error().message, ""});
-    guardian.emplace(std::move(*started));
+    ASSIGN_OR_RETURN(Guardian started, outcome_of(Guardian::start(), local_failure));
+    guardian.emplace(std::move(started));
   }
   const EventWaiter waiter;
-  return with_client(arguments.common, std::min(arguments.common.timeout, kOpenAttemptTimeout),
-                     [&](client::Client& client) {
-                       return JoinCommand(arguments, client, waiter, guardian ? &*guardian : nullptr).run();
-                     });
+  ASSIGN_OR_RETURN(client::Client client,
+                   open_client(arguments.common, std::min(arguments.common.timeout, kOpenAttemptTimeout)));
+  return exit_with(JoinCommand(arguments, client, waiter, guardian ? &*guardian : nullptr).run());
 }
 
 }  // namespace conclave::cli

@@ -21,7 +21,7 @@ struct JoinArguments {
   std::vector<std::string> command;
 };
 
-// Returns the exit code. Call it before starting any thread.
-[[nodiscard]] int run_group_join(const JoinArguments& arguments);
+// Call it before starting any thread.
+[[nodiscard]] Outcome<> run_group_join(const JoinArguments& arguments);
 
 }  // namespace conclave::cli

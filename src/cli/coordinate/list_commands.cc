@@ -67,7 +67,7 @@ Outcome<Listing> query_for(const ListCommand& list_command, Endpoints& cluster, 
   return std::unexpected(access_failure(client::reason::kPermissionDenied, "your user may not read the value"));
 }
 
-int watch(const ListCommand& list_command, Endpoints& cluster, const ListCommandArguments& arguments) {
+Outcome<> watch(const ListCommand& list_command, Endpoints& cluster, const ListCommandArguments& arguments) {
   const bool is_machine_readable = arguments.output != "table";
   cluster.follow_cluster();
   return watch_frames(
@@ -85,24 +85,22 @@ int watch(const ListCommand& list_command, Endpoints& cluster, const ListCommand
       is_machine_readable);
 }
 
-int run(const ListCommand& list_command, const ListCommandArguments& arguments) {
+Outcome<> run(const ListCommand& list_command, const ListCommandArguments& arguments) {
   const Query& query = arguments.query;
-  if (!is_utf8(query.name.value_or(query.prefix))) return report({kUsage, "names must be valid UTF-8", ""});
-  Outcome<Endpoints> cluster = open_endpoints(arguments.common);
-  if (!cluster) return report(cluster.error());
-  if (arguments.watches) return watch(list_command, *cluster, arguments);
-  const Outcome<Listing> listing = query_for(list_command, *cluster, arguments);
-  if (!listing) return report(listing.error());
-  const std::string text = format_listing(*listing, arguments.output);
+  if (!is_utf8(query.name.value_or(query.prefix))) return failed(kUsage, "names must be valid UTF-8");
+  ASSIGN_OR_RETURN(Endpoints cluster, open_endpoints(arguments.common));
+  if (arguments.watches) return watch(list_command, cluster, arguments);
+  ASSIGN_OR_RETURN(const Listing listing, query_for(list_command, cluster, arguments));
+  const std::string text = format_listing(listing, arguments.output);
   std::fwrite(text.data(), 1, text.size(), stdout);
   std::fflush(stdout);
-  if (arguments.output != "json") std::ranges::for_each(notices_for(*listing, query), print_progress);
+  if (arguments.output != "json") std::ranges::for_each(notices_for(listing, query), print_progress);
   // Users of other tools may type `locks ls` to list all locks, but here that describes the lock named "ls". Print a
   // hint.
-  if (listing->is_missing_or_free && arguments.output == "table" && (query.name == "ls" || query.name == "list")) {
+  if (listing.is_missing_or_free && arguments.output == "table" && (query.name == "ls" || query.name == "list")) {
     print_progress(fmt::format("to list all {0}, type `conclave {0}`", list_command.name));
   }
-  return listing->is_missing_or_free ? kNegativeResult : kOk;
+  return exit_with(listing.is_missing_or_free ? kNegativeResult : kOk);
 }
 
 void declare(const Command& command, const ListCommand& list_command,

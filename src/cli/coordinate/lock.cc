@@ -99,10 +99,10 @@ void add_elect(const Command& top, std::vector<std::string> after_dashes) {
       "after --: the command, with the same environment as under `conclave lock`; without one, the token "
       "is printed and the term lasts until a signal or the end of standard input, where that is a pipe or "
       "terminal");
-  verb.on_run([arguments, command = std::move(after_dashes)] {
+  verb.on_run([arguments, command = std::move(after_dashes)]() -> Outcome<> {
     ClaimArguments election = arguments->claim;
     if (!election.command.empty()) {
-      return report({kUsage, "the command goes after two dashes: conclave elect NAME -- COMMAND ...", ""});
+      return failed(kUsage, "the command goes after two dashes: conclave elect NAME -- COMMAND ...");
     }
     election.command = command;
     election.candidacy = arguments->candidacy;

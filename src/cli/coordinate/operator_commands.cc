@@ -258,7 +258,7 @@ void add_operator_commands(const Command& top, const std::shared_ptr<ListCommand
                          argument_text + (operation.execute == kill_session ? "" : " (required)"));
     command.add_string("--reason", "TEXT", arguments->reason, "the reason, which is sent to the client and logged");
     command.add_switch("-y,--yes", arguments->skips_confirmation, "do not ask first; needed outside a terminal");
-    command.on_run([operation, noun, arguments] { return exit_code_of(run(operation, *noun, *arguments)); });
+    command.on_run([operation, noun, arguments] { return run(operation, *noun, *arguments); });
     return command;
   };
   const Command break_command =

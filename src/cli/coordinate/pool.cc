@@ -50,12 +50,10 @@ struct Arguments {
   bool json = false;
 };
 
-template <class Use>
-int with_pool(const Arguments& arguments, Use use) {
-  if (!is_utf8(arguments.pool) || !is_utf8(arguments.item) || !is_utf8(arguments.worker)) {
-    return report({kUsage, "names must be valid UTF-8", ""});
-  }
-  return with_client(arguments.common, arguments.common.timeout, use);
+Outcome<client::Client> client_for_pool(const Arguments& arguments) {
+  if (!is_utf8(arguments.pool) || !is_utf8(arguments.item) || !is_utf8(arguments.worker))
+    return failed(kUsage, "names must be valid UTF-8");
+  return open_client(arguments.common, arguments.common.timeout);
 }
 
 // ---- create, set, weigh, delete, move, retry, drain ----
@@ -69,43 +67,37 @@ Outcome<client::PoolChanges> settings_of(const Arguments& arguments) {
   return client::PoolChanges{.delay = if_given(arguments.delay), .rejoin = if_given(arguments.rejoin)};
 }
 
-int run_create(const Arguments& arguments) {
-  const auto settings = settings_of(arguments);
-  if (!settings) return report(settings.error());
+Outcome<> run_create(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(const auto settings, settings_of(arguments));
   client::PoolOptions options = arguments.options;
-  options.delay = settings->delay.value_or(options.delay);
-  options.rejoin = settings->rejoin.value_or(options.rejoin);
-  return with_pool(arguments, [&](client::Client& client) {
-    const auto created = client.create_pool(arguments.pool, options);
-    if (!created) return report_pool_error(created.error());
-    if (*created) {
-      fmt::print("created pool '{}'\n", escape_controls(arguments.pool));
-    } else {
-      fmt::print("pool '{}' already exists\n", escape_controls(arguments.pool));
-    }
-    return static_cast<int>(kOk);
-  });
+  options.delay = settings.delay.value_or(options.delay);
+  options.rejoin = settings.rejoin.value_or(options.rejoin);
+  ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
+  ASSIGN_OR_RETURN(const auto created, outcome_of(client.create_pool(arguments.pool, options)));
+  if (created) {
+    fmt::print("created pool '{}'\n", escape_controls(arguments.pool));
+  } else {
+    fmt::print("pool '{}' already exists\n", escape_controls(arguments.pool));
+  }
+  return {};
 }
 
-int run_set(const Arguments& arguments) {
-  const auto changes = settings_of(arguments);
-  if (!changes) return report(changes.error());
+Outcome<> run_set(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(const auto changes, settings_of(arguments));
   const bool has_pace = arguments.moves_per_minute >= 0;
-  if (!changes->delay && !changes->rejoin && !has_pace)
-    return report({kUsage, "give --delay, --rejoin or --moves-per-minute", ""});
-  return with_pool(arguments, [&](client::Client& client) {
-    // The pace comes first, because an older cluster refuses it, and nothing should have changed then.
-    if (has_pace) {
-      const auto paced = client.set_pool_pace(arguments.pool, static_cast<uint32_t>(arguments.moves_per_minute));
-      if (!paced) return report_pool_error(paced.error());
-    }
-    const auto pool = client.update_pool(arguments.pool, *changes);
-    if (!pool) return report_pool_error(pool.error());
-    fmt::print("updated pool '{}': --delay {} --rejoin {}{}\n", escape_controls(arguments.pool),
-               format_duration_flag(pool->delay), format_duration_flag(pool->rejoin),
-               has_pace ? fmt::format(" --moves-per-minute {}", arguments.moves_per_minute) : "");
-    return static_cast<int>(kOk);
-  });
+  if (!changes.delay && !changes.rejoin && !has_pace)
+    return failed(kUsage, "give --delay, --rejoin or --moves-per-minute");
+  ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
+  // The pace comes first, because an older cluster refuses it, and nothing should have changed then.
+  if (has_pace) {
+    RETURN_IF_ERROR(
+        outcome_of(client.set_pool_pace(arguments.pool, static_cast<uint32_t>(arguments.moves_per_minute))));
+  }
+  ASSIGN_OR_RETURN(const auto pool, outcome_of(client.update_pool(arguments.pool, changes)));
+  fmt::print("updated pool '{}': --delay {} --rejoin {}{}\n", escape_controls(arguments.pool),
+             format_duration_flag(pool.delay), format_duration_flag(pool.rejoin),
+             has_pace ? fmt::format(" --moves-per-minute {}", arguments.moves_per_minute) : "");
+  return {};
 }
 
 // An item's name may have an equals sign too, so the last one counts.
@@ -129,73 +121,64 @@ Outcome<std::map<std::string, uint32_t>> parse_weights(const std::vector<std::st
   return weights;
 }
 
-int list_weights(const Arguments& arguments, client::Client& client) {
-  const auto weights = client.item_weights(arguments.pool);
-  if (!weights) return report_pool_error(weights.error());
+Outcome<> list_weights(const Arguments& arguments, client::Client& client) {
+  ASSIGN_OR_RETURN(const auto weights, outcome_of(client.item_weights(arguments.pool)));
   if (arguments.json) {
-    print_json(json_array(*weights, [](const auto& each) {
+    print_json(json_array(weights, [](const auto& each) {
       return Json::object({json_bytes("item", each.first), {"weight", json_number(each.second)}});
     }));
-    return kOk;
+    return {};
   }
   Table table({"ITEM", ">WEIGHT"});
-  for (const auto& [item, weight] : *weights) table.add({item, fmt::format("{}", weight)});
-  fmt::print("{}", weights->empty() ? "all items have the weight 1\n" : table.text());
-  return kOk;
+  for (const auto& [item, weight] : weights) table.add({item, fmt::format("{}", weight)});
+  fmt::print("{}", weights.empty() ? "all items have the weight 1\n" : table.text());
+  return {};
 }
 
-int run_weigh(const Arguments& arguments) {
-  const auto weights = parse_weights(arguments.weights);
-  if (!weights) return report(weights.error());
-  return with_pool(arguments, [&](client::Client& client) {
-    if (weights->empty()) return list_weights(arguments, client);
-    if (const auto set = client.set_item_weights(arguments.pool, *weights); !set) return report_pool_error(set.error());
-    if (arguments.json) return list_weights(arguments, client);
-    fmt::print("weighed {}\n", format_count(weights->size(), "item"));
-    return static_cast<int>(kOk);
-  });
+Outcome<> run_weigh(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(const auto weights, parse_weights(arguments.weights));
+  ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
+  if (weights.empty()) return list_weights(arguments, client);
+  RETURN_IF_ERROR(outcome_of(client.set_item_weights(arguments.pool, weights)));
+  if (arguments.json) return list_weights(arguments, client);
+  fmt::print("weighed {}\n", format_count(weights.size(), "item"));
+  return {};
 }
 
-int run_delete(const Arguments& arguments) {
-  return with_pool(arguments, [&](client::Client& client) {
-    const auto before = client.describe_pool(arguments.pool);
-    if (!before) return report_pool_error(before.error());
-    if (const auto done = client.delete_pool(arguments.pool); !done) return report_pool_error(done.error());
-    int64_t owned = 0;
-    for (const client::PoolWorker& worker : before->workers) owned += worker.items;
-    fmt::print("{} pool '{}'{}; the items' keys are kept\n", owned == 0 ? "deleted" : "deleting",
-               escape_controls(arguments.pool),
-               owned == 0 ? "" : " once its workers release " + format_count(owned, "item"));
-    return static_cast<int>(kOk);
-  });
+Outcome<> run_delete(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
+  ASSIGN_OR_RETURN(const auto before, outcome_of(client.describe_pool(arguments.pool)));
+  RETURN_IF_ERROR(outcome_of(client.delete_pool(arguments.pool)));
+  int64_t owned = 0;
+  for (const client::PoolWorker& worker : before.workers) owned += worker.items;
+  fmt::print("{} pool '{}'{}; the items' keys are kept\n", owned == 0 ? "deleted" : "deleting",
+             escape_controls(arguments.pool),
+             owned == 0 ? "" : " once its workers release " + format_count(owned, "item"));
+  return {};
 }
 
-int run_move(const Arguments& arguments) {
-  return with_pool(arguments, [&](client::Client& client) {
-    const auto from = client.move_item(arguments.pool, arguments.item, arguments.worker);
-    if (!from) return report_pool_error(from.error());
-    if (from->empty()) {
-      fmt::print("moving held-back item '{}' to {}\n", escape_controls(arguments.item),
-                 escape_controls(arguments.worker));
-    } else if (*from == arguments.worker) {
-      fmt::print("'{}' is already assigned to {}, and restarts there if it was being moved\n",
-                 escape_controls(arguments.item), escape_controls(*from));
-    } else {
-      fmt::print("moving '{}' from {} to {}\n", escape_controls(arguments.item), escape_controls(*from),
-                 escape_controls(arguments.worker));
-    }
-    return static_cast<int>(kOk);
-  });
+Outcome<> run_move(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
+  ASSIGN_OR_RETURN(const auto from, outcome_of(client.move_item(arguments.pool, arguments.item, arguments.worker)));
+  if (from.empty()) {
+    fmt::print("moving held-back item '{}' to {}\n", escape_controls(arguments.item),
+               escape_controls(arguments.worker));
+  } else if (from == arguments.worker) {
+    fmt::print("'{}' is already assigned to {}, and restarts there if it was being moved\n",
+               escape_controls(arguments.item), escape_controls(from));
+  } else {
+    fmt::print("moving '{}' from {} to {}\n", escape_controls(arguments.item), escape_controls(from),
+               escape_controls(arguments.worker));
+  }
+  return {};
 }
 
-int run_retry(const Arguments& arguments) {
-  if (arguments.item.empty() != arguments.all) return report({kUsage, "name an item, or pass --all", ""});
-  return with_pool(arguments, [&](client::Client& client) {
-    const auto items = client.retry_items(arguments.pool, arguments.item);
-    if (!items) return report_pool_error(items.error());
-    fmt::print("released {}\n", format_count(*items, "held-back item"));
-    return static_cast<int>(kOk);
-  });
+Outcome<> run_retry(const Arguments& arguments) {
+  if (arguments.item.empty() != arguments.all) return failed(kUsage, "name an item, or pass --all");
+  ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
+  ASSIGN_OR_RETURN(const auto items, outcome_of(client.retry_items(arguments.pool, arguments.item)));
+  fmt::print("released {}\n", format_count(items, "held-back item"));
+  return {};
 }
 
 void warn_if_room_is_short(const client::PoolDescription& pool, const std::string& drained) {
@@ -211,20 +194,18 @@ void warn_if_room_is_short(const client::PoolDescription& pool, const std::strin
   }
 }
 
-int run_drain(const Arguments& arguments) {
-  return with_pool(arguments, [&](client::Client& client) {
-    // Once the last healthy worker is drained, the failing ones are no longer marked.
-    const auto before = client.describe_pool(arguments.pool);
-    const auto items = client.drain_worker(arguments.pool, arguments.worker, arguments.undo);
-    if (!items) return report_pool_error(items.error());
-    if (arguments.undo) {
-      fmt::print("stopped draining {}\n", escape_controls(arguments.worker));
-    } else {
-      fmt::print("draining {}: recalling {}\n", escape_controls(arguments.worker), format_count(*items, "item"));
-      if (before) warn_if_room_is_short(*before, arguments.worker);
-    }
-    return static_cast<int>(kOk);
-  });
+Outcome<> run_drain(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
+  // Once the last healthy worker is drained, the failing ones are no longer marked.
+  const auto before = client.describe_pool(arguments.pool);
+  ASSIGN_OR_RETURN(const auto items, outcome_of(client.drain_worker(arguments.pool, arguments.worker, arguments.undo)));
+  if (arguments.undo) {
+    fmt::print("stopped draining {}\n", escape_controls(arguments.worker));
+  } else {
+    fmt::print("draining {}: recalling {}\n", escape_controls(arguments.worker), format_count(items, "item"));
+    if (before) warn_if_room_is_short(*before, arguments.worker);
+  }
+  return {};
 }
 
 // ---- status ----
@@ -297,21 +278,20 @@ const char* note_on(const client::PoolDescription& pool) {
   return pool.late.empty() ? "" : "workers do not give items back";
 }
 
-int list(const Arguments& arguments, client::Client& client) {
-  const auto pools = client.list_pools();
-  if (!pools) return report_pool_error(pools.error());
+Outcome<> list(const Arguments& arguments, client::Client& client) {
+  ASSIGN_OR_RETURN(const auto pools, outcome_of(client.list_pools()));
   tell_if_names_are_hidden(arguments.common);
   if (arguments.json) {
-    print_json(json_array(*pools, pool_json));
-    return kOk;
+    print_json(json_array(pools, pool_json));
+    return {};
   }
   Table table({"POOL", ">ITEMS", ">UNASSIGNED", ">RECALLED", ""});
-  for (const client::PoolDescription& pool : *pools) {
+  for (const client::PoolDescription& pool : pools) {
     table.add({pool.name, fmt::format("{}", pool.items), fmt::format("{}", count_unserved(pool)),
                fmt::format("{}", pool.asked_back), note_on(pool)});
   }
   fmt::print("{}", table.text());
-  return kOk;
+  return {};
 }
 
 void print_workers(const client::PoolDescription& pool) {
@@ -337,43 +317,39 @@ void print_workers(const client::PoolDescription& pool) {
 }
 
 // Exits with 1 if some items have no worker.
-int run_status(const Arguments& arguments) {
-  return with_pool(arguments, [&](client::Client& client) {
-    if (arguments.pool.empty()) return list(arguments, client);
-    const auto pool = client.describe_pool(arguments.pool);
-    if (!pool) return report_pool_error(pool.error());
-    const auto items = client.pool_items(arguments.pool, true);
-    if (!items) return report_pool_error(items.error());
-    const bool is_served =
-        std::ranges::none_of(*items, [](const client::PoolItemStanding& item) { return item.worker.empty(); });
-    if (arguments.json) {
-      print_json(Json::object({{"pool", pool_json(*pool)}, {"unsettled", json_array(*items, item_json)}}));
-      return static_cast<int>(is_served ? kOk : kNegativeResult);
-    }
-    fmt::print("{}, {} unassigned, {} recalled{}\n", format_count(pool->items, "item"), count_unserved(*pool),
-               pool->asked_back, pool->ends ? "; the pool is being deleted" : "");
-    if (pool->delay.count() > 0 || pool->rejoin.count() > 0) {
-      fmt::print("settings: delay {}, rejoin {}\n", format_duration_flag(pool->delay),
-                 format_duration_flag(pool->rejoin));
-    }
-    if (pool->moves_per_minute > 0) fmt::print("pace: {} per minute\n", format_count(pool->moves_per_minute, "move"));
-    print_troubles(diagnosis::Trouble::kFailsItems, pool->name, pool->set_aside);
-    print_troubles(diagnosis::Trouble::kKeepsItems, pool->name, pool->late);
-    print_workers(*pool);
-    if (items->empty()) return static_cast<int>(kOk);
-    const bool is_staffed = !std::ranges::all_of(pool->workers, &client::PoolWorker::has_left);
-    Table table({"ITEM", "WORKER", "WHY"});
-    for (const client::PoolItemStanding& item : *items) {
-      std::string why = item.worker.empty() ? reason_text(item.reason) : fmt::format("moving to {}", item.next);
-      if (item.reason == "NO_WORKERS" && is_staffed) why = diagnosis::kWorkersLackPermission;
-      if (item.next == "-") why = "recalled";
-      if (item.left.count() > 0) why += fmt::format(", for {} more", describe(item.left));
-      if (item.is_late) why += ", for more than a minute: the worker has not released it";
-      table.add({item.name, item.worker.empty() ? "-" : item.worker, why});
-    }
-    fmt::print("\n{}", table.text());
-    return static_cast<int>(is_served ? kOk : kNegativeResult);
-  });
+Outcome<> run_status(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
+  if (arguments.pool.empty()) return list(arguments, client);
+  ASSIGN_OR_RETURN(const auto pool, outcome_of(client.describe_pool(arguments.pool)));
+  ASSIGN_OR_RETURN(const auto items, outcome_of(client.pool_items(arguments.pool, true)));
+  const bool is_served =
+      std::ranges::none_of(items, [](const client::PoolItemStanding& item) { return item.worker.empty(); });
+  if (arguments.json) {
+    print_json(Json::object({{"pool", pool_json(pool)}, {"unsettled", json_array(items, item_json)}}));
+    return exit_with(is_served ? kOk : kNegativeResult);
+  }
+  fmt::print("{}, {} unassigned, {} recalled{}\n", format_count(pool.items, "item"), count_unserved(pool),
+             pool.asked_back, pool.ends ? "; the pool is being deleted" : "");
+  if (pool.delay.count() > 0 || pool.rejoin.count() > 0) {
+    fmt::print("settings: delay {}, rejoin {}\n", format_duration_flag(pool.delay), format_duration_flag(pool.rejoin));
+  }
+  if (pool.moves_per_minute > 0) fmt::print("pace: {} per minute\n", format_count(pool.moves_per_minute, "move"));
+  print_troubles(diagnosis::Trouble::kFailsItems, pool.name, pool.set_aside);
+  print_troubles(diagnosis::Trouble::kKeepsItems, pool.name, pool.late);
+  print_workers(pool);
+  if (items.empty()) return {};
+  const bool is_staffed = !std::ranges::all_of(pool.workers, &client::PoolWorker::has_left);
+  Table table({"ITEM", "WORKER", "WHY"});
+  for (const client::PoolItemStanding& item : items) {
+    std::string why = item.worker.empty() ? reason_text(item.reason) : fmt::format("moving to {}", item.next);
+    if (item.reason == "NO_WORKERS" && is_staffed) why = diagnosis::kWorkersLackPermission;
+    if (item.next == "-") why = "recalled";
+    if (item.left.count() > 0) why += fmt::format(", for {} more", describe(item.left));
+    if (item.is_late) why += ", for more than a minute: the worker has not released it";
+    table.add({item.name, item.worker.empty() ? "-" : item.worker, why});
+  }
+  fmt::print("\n{}", table.text());
+  return exit_with(is_served ? kOk : kNegativeResult);
 }
 
 void add_serve(const Command& pool, std::vector<std::string> after_dashes) {
@@ -398,10 +374,10 @@ void add_serve(const Command& pool, std::vector<std::string> after_dashes) {
       "CMD", worker.command,
       "after --: the command, with CONCLAVE_ITEM, CONCLAVE_TOKEN and CONCLAVE_VALUE in its environment; "
       "it gets SIGTERM when the item moves to another worker");
-  serve.on_run([arguments, command = std::move(after_dashes)] {
-    if (arguments->keep > kKeepMax) return report({kUsage, "--keep must be at most 10m", ""});
+  serve.on_run([arguments, command = std::move(after_dashes)]() -> Outcome<> {
+    if (arguments->keep > kKeepMax) return failed(kUsage, "--keep must be at most 10m");
     if (arguments->keep > Duration::zero() && arguments->worker.name.empty())
-      return report({kUsage, "--keep needs --name, by which the next worker is recognised", ""});
+      return failed(kUsage, "--keep needs --name, by which the next worker is recognised");
     arguments->pool = strip_trailing_slashes(arguments->pool);
     arguments->worker.command.insert(arguments->worker.command.end(), command.begin(), command.end());
     return run_pool_serve(*arguments);
@@ -414,7 +390,7 @@ void add_pool(const Command& top, std::vector<std::string> after_dashes) {
   const Command pool = top.add_subcommand("pool", "distribute items over workers, with one owner per item");
   pool.require_subcommand();
   const auto arguments = std::make_shared<Arguments>();
-  const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&), bool needs_pool = true) {
+  const auto add = [&](const char* name, const char* text, Outcome<> (*run)(const Arguments&), bool needs_pool = true) {
     const Command verb = pool.add_subcommand(name, text);
     add_connection_flags(verb, arguments->common);
     verb.add_string("POOL", "TEXT", arguments->pool, kPoolHelp);

@@ -28,16 +28,17 @@ class PoolServer {
                                      .session_deadline = [this] { return deadline(); },
                                      .times = StopTimes::for_ttl(arguments.worker.ttl)}) {}
 
-  int run() {
+  Outcome<> run() {
     auto worker =
         register_worker(context_, [this] { return context_.client.serve(arguments_.pool, worker_options()); });
-    if (!worker) return report_pool_error(worker.error());
+    if (!worker) return std::unexpected(client_failure(worker.error()));
     worker_.emplace(std::move(*worker));
     while (true) {
       context_.mailbox.run_posted();
       start_waiting_items();
       const bool is_ending = is_draining_ && running_.empty();
-      if (is_ending && (is_hurried_ || is_all_returned() || boot_clock_now() >= deadline())) return exit_code_;
+      if (is_ending && (is_hurried_ || is_all_returned() || boot_clock_now() >= deadline()))
+        return exit_with(exit_code_);
       const bool polls = is_ending || !waiting_.empty();
       const SupervisorEvents events = supervisor_.wait(polls ? boot_clock_now() + kWorkerPollInterval : kNever);
       supervisor_.crash_if_guardian_died();
@@ -212,15 +213,10 @@ class PoolServer {
 
 }  // namespace
 
-int report_pool_error(const client::Error& error) {
-  const bool is_none = error.reason == client::reason::kNoPool;
-  return report_error(error, is_none ? "`conclave pool create` creates one, `conclave pool status` lists them" : "");
-}
-
-int run_pool_serve(const ServeArguments& arguments) {
-  if (arguments.worker.command.empty()) return report({kUsage, "give the command to run for each item after --", ""});
+Outcome<> run_pool_serve(const ServeArguments& arguments) {
+  if (arguments.worker.command.empty()) return failed(kUsage, "give the command to run for each item after --");
   if (!is_utf8(arguments.pool) || !is_utf8(arguments.worker.name)) {
-    return report({kUsage, "names must be valid UTF-8", ""});
+    return failed(kUsage, "names must be valid UTF-8");
   }
   return run_worker(arguments.worker,
                     [&](const WorkerContext& context) { return PoolServer(arguments, context).run(); });

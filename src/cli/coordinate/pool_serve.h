@@ -17,10 +17,7 @@ struct ServeArguments {
   std::string on_change = "ignore";
 };
 
-// Returns the exit code. Call it before starting any thread.
-[[nodiscard]] int run_pool_serve(const ServeArguments& arguments);
-
-// Prints an error of a call about a pool, and returns the exit code.
-int report_pool_error(const client::Error& error);
+// Call it before starting any thread.
+[[nodiscard]] Outcome<> run_pool_serve(const ServeArguments& arguments);
 
 }  // namespace conclave::cli

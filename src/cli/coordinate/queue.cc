@@ -32,25 +32,23 @@ struct PutArguments : QueueArguments {
   bool json = false;
 };
 
-int run_put(const PutArguments& arguments, client::Client& client) {
+Outcome<> run_put(const PutArguments& arguments, client::Client& client) {
   if (arguments.task.empty() && (arguments.if_absent || arguments.unique_for))
-    return report({kUsage, "--if-absent and --unique-for need --task, because a random name is always new", ""});
+    return failed(kUsage, "--if-absent and --unique-for need --task, because a random name is always new");
   std::string value = arguments.value.value_or("");
   if (!arguments.value) {
-    auto read = read_to_end(*stdin, "standard input");
-    if (!read) return report({kLocalIo, read.error().message, ""});
-    value = std::move(*read);
+    ASSIGN_OR_RETURN(auto read, outcome_of(read_to_end(*stdin, "standard input"), local_failure));
+    value = std::move(read);
   }
   constexpr std::chrono::milliseconds kNone{0};
-  const auto put = client.enqueue(
-      arguments.queue,
-      {{.name = arguments.task,
-        .value = std::move(value),
-        .delay = arguments.delay.value_or(kNone),
-        .prefix = arguments.prefix}},
-      {.if_absent = arguments.if_absent || arguments.unique_for, .unique_for = arguments.unique_for.value_or(kNone)});
-  if (!put) return report_queue_error(put.error());
-  const auto& [name, result] = put->front();
+  ASSIGN_OR_RETURN(const auto put, outcome_of(client.enqueue(arguments.queue,
+                                                             {{.name = arguments.task,
+                                                               .value = std::move(value),
+                                                               .delay = arguments.delay.value_or(kNone),
+                                                               .prefix = arguments.prefix}},
+                                                             {.if_absent = arguments.if_absent || arguments.unique_for,
+                                                              .unique_for = arguments.unique_for.value_or(kNone)})));
+  const auto& [name, result] = put.front();
   const bool is_new = result == client::EnqueueResult::kEnqueued;
   const bool is_there = result == client::EnqueueResult::kAlreadyThere;
   if (arguments.json) {
@@ -64,7 +62,7 @@ int run_put(const PutArguments& arguments, client::Client& client) {
     print_progress(
         fmt::format("skipped '{}': it {}", name, is_there ? "is already in the queue" : "was completed recently"));
   }
-  return is_new ? kOk : kNegativeResult;
+  return exit_with(is_new ? kOk : kNegativeResult);
 }
 
 void add_put(const Command& queue) {
@@ -137,10 +135,9 @@ void add_work(const Command& queue, std::vector<std::string> after_dashes) {
       "CMD", worker.command,
       "after --: the command, with CONCLAVE_TASK, CONCLAVE_VALUE, CONCLAVE_TOKEN and CONCLAVE_ATTEMPT in "
       "its environment; exit code 0 completes the task, and any other retries it later");
-  work.on_run([arguments, retry_after, no_retry, command = std::move(after_dashes)] {
-    auto failures = parse_exit_rules(*retry_after, *no_retry);
-    if (!failures) return report(failures.error());
-    arguments->failure_by_code = std::move(*failures);
+  work.on_run([arguments, retry_after, no_retry, command = std::move(after_dashes)]() -> Outcome<> {
+    ASSIGN_OR_RETURN(auto failures, parse_exit_rules(*retry_after, *no_retry));
+    arguments->failure_by_code = std::move(failures);
     for (std::string& each : arguments->queues) each = strip_trailing_slashes(each);
     arguments->worker.command.insert(arguments->worker.command.end(), command.begin(), command.end());
     return run_queue_work(*arguments);
@@ -150,18 +147,18 @@ void add_work(const Command& queue, std::vector<std::string> after_dashes) {
 }  // namespace
 
 Command add_queue_verb(const Command& queue, const char* name, const char* text,
-                       const std::shared_ptr<QueueArguments>& arguments, std::function<int(client::Client&)> run,
+                       const std::shared_ptr<QueueArguments>& arguments, std::function<Outcome<>(client::Client&)> run,
                        bool needs_queue) {
   const Command verb = queue.add_subcommand(name, text);
   add_connection_flags(verb, arguments->common);
   verb.add_string("QUEUE", "TEXT", arguments->queue,
                   "the queue; its tasks are the keys without a lease directly under this name");
   if (needs_queue) verb.require("QUEUE");
-  verb.on_run([arguments, run = std::move(run)] {
+  verb.on_run([arguments, run = std::move(run)]() -> Outcome<> {
     arguments->queue = strip_trailing_slashes(arguments->queue);
-    if (!is_utf8(arguments->queue) || !is_utf8(arguments->task))
-      return report({kUsage, "names must be valid UTF-8", ""});
-    return with_client(arguments->common, arguments->common.timeout, run);
+    if (!is_utf8(arguments->queue) || !is_utf8(arguments->task)) return failed(kUsage, "names must be valid UTF-8");
+    ASSIGN_OR_RETURN(client::Client client, open_client(arguments->common, arguments->common.timeout));
+    return run(client);
   });
   return verb;
 }

@@ -8,7 +8,6 @@
 #include <fmt/ranges.h>
 
 #include "cli/coordinate/queue_verbs.h"
-#include "cli/coordinate/queue_work.h"
 #include "conclave/reasons.h"
 #include "text/durations.h"
 #include "text/plural.h"
@@ -26,16 +25,16 @@ struct Arguments : QueueArguments {
 };
 
 // The servers name a setting by its field in queue.proto. This adds the flag.
-int report_settings_error(const client::Error& error, const Arguments& arguments) {
+Failure settings_failure(const client::Error& error, const Arguments& arguments) {
+  Failure failure = client_failure(error);
   if (error.reason == client::reason::kQueueDiffers) {
-    return report_error(error, fmt::format("`conclave queue status {}` shows its settings, and `conclave queue set` "
-                                           "changes them",
-                                           escape_controls(quote_final_argument(arguments.queue))));
+    failure.hint = fmt::format("`conclave queue status {}` shows its settings, and `conclave queue set` changes them",
+                               escape_controls(quote_final_argument(arguments.queue)));
   }
   // The flags check each value, so only the back-offs, which depend on each other, can still be wrong.
   if (error.reason == client::reason::kInvalidRequest && (arguments.settings.backoff || arguments.settings.backoff_max))
-    return report_error(error, "see --backoff and --backoff-max; nothing was changed");
-  return report_queue_error(error);
+    failure.hint = "see --backoff and --backoff-max; nothing was changed";
+  return failure;
 }
 
 // ---- create, set, pause, resume ----
@@ -88,99 +87,96 @@ void add_settings_flags(const Command& verb, client::QueueSettings& settings) {
   }
 }
 
-int run_create(const Arguments& arguments, client::Client& client) {
+Outcome<> run_create(const Arguments& arguments, client::Client& client) {
   client::QueueSettings settings = arguments.settings;
   if (arguments.paused) settings.paused = true;
   const auto created = client.create_queue(arguments.queue, settings);
-  if (!created) return report_settings_error(created.error(), arguments);
+  if (!created) return std::unexpected(settings_failure(created.error(), arguments));
   if (*created) {
     fmt::print("created queue '{}'\n", escape_controls(arguments.queue));
   } else {
     fmt::print("queue '{}' already exists\n", escape_controls(arguments.queue));
   }
-  return kOk;
+  return {};
 }
 
-int run_set(const Arguments& arguments, client::Client& client) {
+Outcome<> run_set(const Arguments& arguments, client::Client& client) {
   const client::QueueSettings& given = arguments.settings;
   if (!given.attempts && !given.backoff && !given.backoff_max && !given.running_max && !given.starts_per_second &&
       !given.running_per_key_max && !given.unique_for) {
-    return report({kUsage, "give a setting to change", "`conclave queue set --help` lists them"});
+    return failed(kUsage, "give a setting to change", "`conclave queue set --help` lists them");
   }
   const auto settings = client.update_queue(arguments.queue, given);
-  if (!settings) return report_settings_error(settings.error(), arguments);
+  if (!settings) return std::unexpected(settings_failure(settings.error(), arguments));
   const std::string flags = describe_settings(*settings);
   fmt::print("updated queue '{}': {}\n", escape_controls(arguments.queue), flags.empty() ? "no settings" : flags);
-  return kOk;
+  return {};
 }
 
-int set_paused(const Arguments& arguments, client::Client& client, bool paused) {
-  const auto settings = client.update_queue(arguments.queue, {.paused = paused});
-  if (!settings) return report_queue_error(settings.error());
+Outcome<> set_paused(const Arguments& arguments, client::Client& client, bool paused) {
+  RETURN_IF_ERROR(outcome_of(client.update_queue(arguments.queue, {.paused = paused})));
   fmt::print("{} queue '{}'{}\n", paused ? "paused" : "resumed", escape_controls(arguments.queue),
              paused ? "; running tasks continue" : "");
-  return kOk;
+  return {};
 }
 
-int run_pause(const Arguments& arguments, client::Client& client) {
+Outcome<> run_pause(const Arguments& arguments, client::Client& client) {
   return set_paused(arguments, client, true);
 }
 
-int run_resume(const Arguments& arguments, client::Client& client) {
+Outcome<> run_resume(const Arguments& arguments, client::Client& client) {
   return set_paused(arguments, client, false);
 }
 
 // ---- retry, cancel, purge, delete ----
 
-int run_retry(const Arguments& arguments, client::Client& client) {
-  if (arguments.task.empty() != arguments.all) return report({kUsage, "name a task, or pass --all", ""});
-  const auto retried = client.retry_queue(arguments.queue, arguments.task);
-  if (!retried) return report_queue_error(retried.error());
-  fmt::print("retrying {}\n", format_count(retried->tasks, "task"));
-  if (retried->skipped > 0) {
+Outcome<> run_retry(const Arguments& arguments, client::Client& client) {
+  if (arguments.task.empty() != arguments.all) return failed(kUsage, "name a task, or pass --all");
+  ASSIGN_OR_RETURN(const auto retried, outcome_of(client.retry_queue(arguments.queue, arguments.task)));
+  fmt::print("retrying {}\n", format_count(retried.tasks, "task"));
+  if (retried.skipped > 0) {
     fmt::print("skipped {}: held by a worker of '{}.dead', or the queue has a task of the same name\n",
-               format_count(retried->skipped, "dead task"), escape_controls(arguments.queue));
+               format_count(retried.skipped, "dead task"), escape_controls(arguments.queue));
   }
-  return kOk;
+  return {};
 }
 
-int run_cancel(const Arguments& arguments, client::Client& client) {
-  const auto state = client.cancel_task(arguments.queue, arguments.task);
-  if (!state) return report_queue_error(state.error());
+Outcome<> run_cancel(const Arguments& arguments, client::Client& client) {
+  ASSIGN_OR_RETURN(const auto state, outcome_of(client.cancel_task(arguments.queue, arguments.task)));
   const std::string task = escape_controls(arguments.task);
-  if (*state == "DEAD") {
+  if (state == "DEAD") {
     fmt::print("deleted dead task '{}'\n", task);
-  } else if (*state == "DONE") {
+  } else if (state == "DONE") {
     fmt::print("task '{}' is already done\n", task);
   } else {
-    fmt::print("cancelled task '{}'{}\n", task, *state == "RUNNING" ? " and told its worker to stop" : "");
+    fmt::print("cancelled task '{}'{}\n", task, state == "RUNNING" ? " and told its worker to stop" : "");
   }
-  return kOk;
+  return {};
 }
 
-int run_purge(const Arguments& arguments, client::Client& client) {
+Outcome<> run_purge(const Arguments& arguments, client::Client& client) {
   if (arguments.dead) {
     // If it has none, the keys there may be another namespace's, which root would be allowed to delete.
     if (const auto queue = client.describe_queue(arguments.queue); queue && queue->dead == 0) {
       fmt::print("deleted {}\n", format_count(0, "dead task"));
-      return kOk;
+      return {};
     }
   }
-  const auto purged = client.purge_queue(arguments.dead ? arguments.queue + ".dead" : arguments.queue);
-  if (!purged) return report_queue_error(purged.error());
-  fmt::print("deleted {}{}\n", format_count(purged->tasks, arguments.dead ? "dead task" : "task"),
-             purged->running == 0 ? "" : "; kept " + format_count(purged->running, "running task"));
-  return kOk;
+  ASSIGN_OR_RETURN(const auto purged,
+                   outcome_of(client.purge_queue(arguments.dead ? arguments.queue + ".dead" : arguments.queue)));
+  fmt::print("deleted {}{}\n", format_count(purged.tasks, arguments.dead ? "dead task" : "task"),
+             purged.running == 0 ? "" : "; kept " + format_count(purged.running, "running task"));
+  return {};
 }
 
-int run_delete(const Arguments& arguments, client::Client& client) {
-  if (const auto done = client.delete_queue(arguments.queue); !done) return report_queue_error(done.error());
+Outcome<> run_delete(const Arguments& arguments, client::Client& client) {
+  RETURN_IF_ERROR(outcome_of(client.delete_queue(arguments.queue)));
   fmt::print("deleted queue '{}'; the tasks' keys are kept\n", escape_controls(arguments.queue));
-  return kOk;
+  return {};
 }
 
 Command add_verb(const Command& queue, const std::shared_ptr<Arguments>& arguments, const char* name, const char* text,
-                 int (*run)(const Arguments&, client::Client&)) {
+                 Outcome<> (*run)(const Arguments&, client::Client&)) {
   return add_queue_verb(queue, name, text, arguments,
                         [arguments, run](client::Client& client) { return run(*arguments, client); });
 }

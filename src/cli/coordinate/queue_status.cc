@@ -6,7 +6,6 @@
 
 #include "cli/calls/cluster_queries.h"
 #include "cli/coordinate/queue_verbs.h"
-#include "cli/coordinate/queue_work.h"
 #include "cli/coordinate/worker_troubles.h"
 #include "cli/framework/durations.h"
 #include "cli/output/json.h"
@@ -77,60 +76,59 @@ const char* note_on(const client::QueueDescription& queue) {
   return queue.workers_without_permission > 0 ? "workers lack permission" : "";
 }
 
-int list(const Arguments& arguments, client::Client& client) {
-  const auto queues = client.list_queues();
-  if (!queues) return report_queue_error(queues.error());
+Outcome<> list(const Arguments& arguments, client::Client& client) {
+  ASSIGN_OR_RETURN(const auto queues, outcome_of(client.list_queues()));
   tell_if_names_are_hidden(arguments.common);
   if (arguments.json) {
-    print_json(json_array(*queues, queue_json));
-    return kOk;
+    print_json(json_array(queues, queue_json));
+    return {};
   }
   Table table({"QUEUE", ">WAITING", ">RUNNING", ">LATER", ">DEAD", ">WORKERS", ">OLDEST", ""});
-  for (const client::QueueDescription& queue : *queues) {
+  for (const client::QueueDescription& queue : queues) {
     table.add({queue.name, fmt::format("{}", queue.waiting), fmt::format("{}", queue.running),
                fmt::format("{}", queue.later), fmt::format("{}", queue.dead), fmt::format("{}", queue.workers),
                queue.waiting == 0 ? "-" : describe(queue.oldest), note_on(queue)});
   }
   fmt::print("{}", table.text());
-  return kOk;
+  return {};
 }
 
 // Exits with 1 if there are dead tasks, or waiting tasks without a consumer in a queue that is not paused.
-int run_status(const Arguments& arguments, client::Client& client) {
+Outcome<> run_status(const Arguments& arguments, client::Client& client) {
   if (arguments.queue.empty()) return list(arguments, client);
-  const auto queue = client.describe_queue(arguments.queue);
-  if (!queue) return report_queue_error(queue.error());
+  ASSIGN_OR_RETURN(const auto queue, outcome_of(client.describe_queue(arguments.queue)));
   // If it has none, the keys there may be another namespace's.
-  std::expected<std::vector<client::TaskDescription>, client::Error> dead;
-  if (queue->dead > 0) dead = client.queue_tasks(arguments.queue + ".dead", kDeadTasksShownMax);
-  if (!dead) return report_queue_error(dead.error());
-  const bool is_healthy = queue->dead == 0 && (queue->waiting == 0 || queue->workers > 0 || is_paused(*queue));
+  std::vector<client::TaskDescription> dead;
+  if (queue.dead > 0) {
+    ASSIGN_OR_RETURN(dead, outcome_of(client.queue_tasks(arguments.queue + ".dead", kDeadTasksShownMax)));
+  }
+  const bool is_healthy = queue.dead == 0 && (queue.waiting == 0 || queue.workers > 0 || is_paused(queue));
   if (arguments.json) {
-    print_json(Json::object({{"queue", queue_json(*queue)}, {"dead", json_array(*dead, task_json)}}));
-    return is_healthy ? kOk : kNegativeResult;
+    print_json(Json::object({{"queue", queue_json(queue)}, {"dead", json_array(dead, task_json)}}));
+    return exit_with(is_healthy ? kOk : kNegativeResult);
   }
-  fmt::print("{} waiting, {} running, {} due later, {} dead; {}\n", queue->waiting, queue->running, queue->later,
-             queue->dead, format_count(queue->workers, "worker"));
-  if (queue->workers_without_permission > 0) {
+  fmt::print("{} waiting, {} running, {} due later, {} dead; {}\n", queue.waiting, queue.running, queue.later,
+             queue.dead, format_count(queue.workers, "worker"));
+  if (queue.workers_without_permission > 0) {
     fmt::print("{}\n", escape_controls(diagnosis::describe_workers_without_permission(
-                           queue->name, queue->workers_without_permission)));
+                           queue.name, queue.workers_without_permission)));
   }
-  print_troubles(diagnosis::Trouble::kFailsTasks, queue->name, queue->set_aside);
-  if (is_paused(*queue)) fmt::print("the queue is paused\n");
-  if (const std::string settings = describe_settings(queue->settings); !settings.empty())
+  print_troubles(diagnosis::Trouble::kFailsTasks, queue.name, queue.set_aside);
+  if (is_paused(queue)) fmt::print("the queue is paused\n");
+  if (const std::string settings = describe_settings(queue.settings); !settings.empty())
     fmt::print("settings: {}\n", settings);
-  if (queue->waiting > 0) fmt::print("the oldest task has been waiting for {}\n", describe(queue->oldest));
-  if (queue->longest) {
-    fmt::print("{} has been running '{}' for {}\n", escape_controls(queue->longest->worker),
-               escape_controls(queue->longest->name), describe(queue->longest->runs_for));
+  if (queue.waiting > 0) fmt::print("the oldest task has been waiting for {}\n", describe(queue.oldest));
+  if (queue.longest) {
+    fmt::print("{} has been running '{}' for {}\n", escape_controls(queue.longest->worker),
+               escape_controls(queue.longest->name), describe(queue.longest->runs_for));
   }
-  if (dead->empty()) return is_healthy ? kOk : kNegativeResult;
+  if (dead.empty()) return exit_with(is_healthy ? kOk : kNegativeResult);
   Table table({"DEAD", "WHY"});
-  for (const client::TaskDescription& task : *dead)
+  for (const client::TaskDescription& task : dead)
     table.add({task.name, task.values_hidden ? kHiddenValue : task.error});
   fmt::print("\n{}", table.text());
-  if (queue->dead > static_cast<int64_t>(dead->size())) fmt::print("and more\n");
-  return kNegativeResult;
+  if (queue.dead > static_cast<int64_t>(dead.size())) fmt::print("and more\n");
+  return exit_with(kNegativeResult);
 }
 
 std::string state_text(const client::TaskDescription& task) {
@@ -144,37 +142,36 @@ std::string state_text(const client::TaskDescription& task) {
   return task.state == "DEAD" ? "dead" : "waiting";
 }
 
-int run_show(const Arguments& arguments, client::Client& client) {
-  const auto task = client.describe_task(arguments.queue, arguments.task);
-  if (!task) return report_queue_error(task.error());
+Outcome<> run_show(const Arguments& arguments, client::Client& client) {
+  ASSIGN_OR_RETURN(const auto task, outcome_of(client.describe_task(arguments.queue, arguments.task)));
   const bool has_value =
-      !task->values_hidden && static_cast<int64_t>(task->value.size()) == task->value_bytes && task->state != "DONE";
+      !task.values_hidden && static_cast<int64_t>(task.value.size()) == task.value_bytes && task.state != "DONE";
   if (arguments.json) {
-    Json fields = task_json(*task);
-    fields.set({"value_bytes", json_number(task->value_bytes)});
-    if (has_value) fields.set(json_bytes("value", task->value));
-    if (task->values_hidden) fields.set({"values_hidden", true});
+    Json fields = task_json(task);
+    fields.set({"value_bytes", json_number(task.value_bytes)});
+    if (has_value) fields.set(json_bytes("value", task.value));
+    if (task.values_hidden) fields.set({"values_hidden", true});
     print_json(fields);
-    return kOk;
+    return {};
   }
   const auto line = [](const char* name, const std::string& text) {
     fmt::print("{:<10}{}\n", name, escape_controls(text));
   };
-  line("state", state_text(*task));
-  if (task->attempts > 0) line("failures", fmt::format("{}", task->attempts));
-  if (!task->error.empty()) line("error", task->error);
-  if (task->runs_among_max > 0)
+  line("state", state_text(task));
+  if (task.attempts > 0) line("failures", fmt::format("{}", task.attempts));
+  if (!task.error.empty()) line("error", task.error);
+  if (task.runs_among_max > 0)
     line("suspect", fmt::format("its worker was lost; it now runs on a worker with at most {}",
-                                format_count(task->runs_among_max, "task")));
-  if (task->values_hidden) {
+                                format_count(task.runs_among_max, "task")));
+  if (task.values_hidden) {
     line("value",
-         fmt::format("({}; your user may not read the value or the error)", format_count(task->value_bytes, "byte")));
-  } else if (task->state != "DONE") {
+         fmt::format("({}; your user may not read the value or the error)", format_count(task.value_bytes, "byte")));
+  } else if (task.state != "DONE") {
     line("value",
-         has_value ? task->value
-                   : fmt::format("({}; `conclave kv get` prints the value)", format_count(task->value_bytes, "byte")));
+         has_value ? task.value
+                   : fmt::format("({}; `conclave kv get` prints the value)", format_count(task.value_bytes, "byte")));
   }
-  return kOk;
+  return {};
 }
 
 }  // namespace

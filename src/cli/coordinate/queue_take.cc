@@ -150,14 +150,13 @@ Outcome<> print_ticket(const Arguments& arguments, Endpoints& endpoints, TaskRec
   return failed(kLocalIo, "the ticket cannot be written, so the task is given back");
 }
 
-int run_take(const Arguments& arguments) {
+Outcome<> run_take(const Arguments& arguments) {
   const auto is_text = [](const std::string& name) { return is_utf8(name); };
   if (!std::ranges::all_of(arguments.queues, is_text) || !is_text(arguments.worker))
-    return report({kUsage, "names must be valid UTF-8", ""});
+    return failed(kUsage, "names must be valid UTF-8");
   if (arguments.hold < kTtlMin || arguments.hold > kHoldTimeMax)
-    return report({kUsage, "--for must be between 2s and 30 days", ""});
-  auto endpoints = open_endpoints(arguments.common);
-  if (!endpoints) return report(endpoints.error());
+    return failed(kUsage, "--for must be between 2s and 30 days");
+  ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments.common));
   env::PosixRandom random;
   const Instant give_up_at = boot_clock_now() + (arguments.wait < Duration() ? arguments.hold / 2 : arguments.wait);
   do {
@@ -165,50 +164,48 @@ int run_take(const Arguments& arguments) {
                               .secret = fmt::format("{:016x}{:016x}", random.next(), random.next())};
     const Duration wait =
         std::clamp(give_up_at - boot_clock_now(), Duration(), std::min(kTakeTimeMax, arguments.hold / 2));
-    const auto taken = open_and_take(arguments, *endpoints, receipt, wait);
-    if (!taken) return report(taken.error());
-    if (!taken->tasks().empty()) {
-      const Outcome<> printed = print_ticket(arguments, *endpoints, receipt, taken->tasks(0));
-      if (!printed) close_session(*endpoints, receipt);
-      return exit_code_of(printed);
+    ASSIGN_OR_RETURN(const auto taken, open_and_take(arguments, endpoints, receipt, wait));
+    if (!taken.tasks().empty()) {
+      Outcome<> printed = print_ticket(arguments, endpoints, receipt, taken.tasks(0));
+      if (!printed) close_session(endpoints, receipt);
+      return printed;
     }
-    close_session(*endpoints, receipt);
+    close_session(endpoints, receipt);
   } while (boot_clock_now() < give_up_at);
-  return report({kNegativeResult, "no task is available", ""});
+  return failed(kNegativeResult, "no task is available");
 }
 
 // Completes or fails a task from `queue take`. `sequence` is a fixed request number, so the server applies a repeated
 // command only once.
 template <class Request, class Fill>
-int finish_taken_task(const Arguments& arguments, rpc::Method<Request, v1::TaskEnded> method, uint64_t sequence,
-                      Fill fill) {
+Outcome<> finish_taken_task(const Arguments& arguments, rpc::Method<Request, v1::TaskEnded> method, uint64_t sequence,
+                            Fill fill) {
   const std::optional<TaskReceipt> receipt = decode(arguments.ticket);
-  if (!receipt) return report({kUsage, "invalid ticket: use one that `conclave queue take` printed", ""});
-  auto endpoints = open_endpoints(arguments.common);
-  if (!endpoints) return report(endpoints.error());
+  if (!receipt) return failed(kUsage, "invalid ticket: use one that `conclave queue take` printed");
+  ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments.common));
   Request request;
   *request.mutable_identity() = identity_of(*receipt, sequence);
   auto& ends = fill(request);
   ends.set_queue(receipt->queue);
   ends.set_task(receipt->task);
   ends.set_token(receipt->token);
-  const Answer ended = endpoints->call(method.path, request.SerializeAsString(), RetryPolicy::kIdempotentWrite,
-                                       arguments.common.timeout);
+  const Answer ended =
+      endpoints.call(method.path, request.SerializeAsString(), RetryPolicy::kIdempotentWrite, arguments.common.timeout);
   if (ended.status.reason == reason::kSessionExpired || ended.status.reason == reason::kNotOwner) {
-    return report({kNegativeResult,
-                   "the ticket is no longer valid: the task has ended, or was reassigned after --for expired", ""});
+    return failed(kNegativeResult,
+                  "the ticket is no longer valid: the task has ended, or was reassigned after --for expired");
   }
-  if (!ended.status.ok()) return report(endpoints->failure_of(ended));
-  close_session(*endpoints, *receipt);
-  return kOk;
+  if (!ended.status.ok()) return std::unexpected(endpoints.failure_of(ended));
+  close_session(endpoints, *receipt);
+  return {};
 }
 
-int run_done(const Arguments& arguments) {
+Outcome<> run_done(const Arguments& arguments) {
   return finish_taken_task(arguments, rpc::queues::kDone, 2,
                            [](v1::DoneRequest& request) -> v1::Done& { return *request.mutable_done(); });
 }
 
-int run_failed(const Arguments& arguments) {
+Outcome<> run_failed(const Arguments& arguments) {
   return finish_taken_task(arguments, rpc::queues::kFailed, 3, [&](v1::FailedRequest& request) -> v1::Failed& {
     v1::Failed& failure = *request.mutable_failed();
     failure.set_error(arguments.error);
@@ -222,7 +219,7 @@ int run_failed(const Arguments& arguments) {
 
 void add_queue_take_verbs(const Command& queue) {
   const auto arguments = std::make_shared<Arguments>();
-  const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&)) {
+  const auto add = [&](const char* name, const char* text, Outcome<> (*run)(const Arguments&)) {
     const Command verb = queue.add_subcommand(name, text);
     add_connection_flags(verb, arguments->common);
     verb.on_run([arguments, run] {

@@ -23,7 +23,7 @@ struct QueueArguments {
 
 // Adds a subcommand that has the connection flags and the argument QUEUE, and that calls `run` with a client.
 Command add_queue_verb(const Command& queue, const char* name, const char* text,
-                       const std::shared_ptr<QueueArguments>& arguments, std::function<int(client::Client&)> run,
+                       const std::shared_ptr<QueueArguments>& arguments, std::function<Outcome<>(client::Client&)> run,
                        bool needs_queue = true);
 // Adds a flag that takes a duration of up to 30 days.
 void add_task_time_flag(const Command& verb, const std::string& name, std::optional<std::chrono::milliseconds>& target,

@@ -43,17 +43,17 @@ class QueueWorker {
                                      .session_deadline = [this] { return deadline(); },
                                      .times = StopTimes::for_ttl(arguments.worker.ttl)}) {}
 
-  int run() {
+  Outcome<> run() {
     auto consumer =
         register_worker(context_, [this] { return context_.client.consume(arguments_.queues, consumer_options()); });
-    if (!consumer) return report_queue_error(consumer.error());
+    if (!consumer) return std::unexpected(client_failure(consumer.error()));
     consumer_.emplace(std::move(*consumer));
     while (true) {
       context_.mailbox.run_posted();
       while (auto task = consumer_->take(0ms)) on_assigned(std::move(*task));
       start_waiting_tasks();
       const bool is_ending = is_draining_ && running_.empty();
-      if (is_ending && (is_hurried_ || is_all_confirmed())) return exit_code_;
+      if (is_ending && (is_hurried_ || is_all_confirmed())) return exit_with(exit_code_);
       const Instant poll_at = is_ending || !waiting_.empty() ? boot_clock_now() + kWorkerPollInterval : kNever;
       const SupervisorEvents events = supervisor_.wait(std::min({poll_at, evict_lost_tasks(), check_for_overwrites()}));
       supervisor_.crash_if_guardian_died();
@@ -296,16 +296,11 @@ class QueueWorker {
 
 }  // namespace
 
-int report_queue_error(const client::Error& error) {
-  const bool is_none = error.reason == client::reason::kNoQueue;
-  return report_error(error, is_none ? "`conclave queue create` creates one, `conclave queue status` lists them" : "");
-}
-
-int run_queue_work(const WorkArguments& arguments) {
-  if (arguments.worker.command.empty()) return report({kUsage, "give the command to run for each task after --", ""});
+Outcome<> run_queue_work(const WorkArguments& arguments) {
+  if (arguments.worker.command.empty()) return failed(kUsage, "give the command to run for each task after --");
   const auto is_text = [](const std::string& name) { return is_utf8(name); };
   if (!std::ranges::all_of(arguments.queues, is_text) || !is_text(arguments.worker.name)) {
-    return report({kUsage, "names must be valid UTF-8", ""});
+    return failed(kUsage, "names must be valid UTF-8");
   }
   return run_worker(arguments.worker,
                     [&](const WorkerContext& context) { return QueueWorker(arguments, context).run(); });

@@ -17,10 +17,7 @@ struct WorkArguments {
   std::map<int, client::TaskFailure> failure_by_code{};
 };
 
-// Returns the exit code. Call it before starting any thread.
-[[nodiscard]] int run_queue_work(const WorkArguments& arguments);
-
-// Prints an error of a call about a queue, and returns the exit code.
-int report_queue_error(const client::Error& error);
+// Call it before starting any thread.
+[[nodiscard]] Outcome<> run_queue_work(const WorkArguments& arguments);
 
 }  // namespace conclave::cli

@@ -186,10 +186,10 @@ void add_schedule(const Command& top) {
     add_connection_flags(verb, arguments->common);
     verb.add_required("NAME", arguments->name, "the schedule");
     if (run != pause_schedule && run != erase) add_output_flag(verb, arguments->json);
-    verb.on_run([arguments, run] {
-      if (!is_utf8(arguments->name)) return report({kUsage, "names must be valid UTF-8", ""});
-      Outcome<Endpoints> cluster = open_endpoints(arguments->common);
-      return cluster ? exit_code_of(run(*arguments, *cluster)) : report(cluster.error());
+    verb.on_run([arguments, run]() -> Outcome<> {
+      if (!is_utf8(arguments->name)) return failed(kUsage, "names must be valid UTF-8");
+      ASSIGN_OR_RETURN(Endpoints cluster, open_endpoints(arguments->common));
+      return run(*arguments, cluster);
     });
     return verb;
   };

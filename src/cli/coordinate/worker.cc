@@ -6,17 +6,15 @@
 
 namespace conclave::cli {
 
-int run_worker(const WorkerFlags& flags, const std::function<int(const WorkerContext&)>& work) {
-  if (flags.ttl < kTtlMin || flags.ttl > kTtlMax) return report({kUsage, "--ttl must be between 2s and 24h", ""});
+Outcome<> run_worker(const WorkerFlags& flags, const std::function<Outcome<>(const WorkerContext&)>& work) {
+  if (flags.ttl < kTtlMin || flags.ttl > kTtlMax) return failed(kUsage, "--ttl must be between 2s and 24h");
   // This may ask for a password, which only the original process can read from the terminal.
-  if (const auto endpoints = load_endpoints(flags.common); !endpoints) return report(usage_failure(endpoints.error()));
-  const auto guardian = Guardian::start();
-  if (!guardian) return report({kLocalIo, guardian.error().message, ""});
+  RETURN_IF_ERROR(outcome_of(load_endpoints(flags.common), usage_failure));
+  ASSIGN_OR_RETURN(const auto guardian, outcome_of(Guardian::start(), local_failure));
   const EventWaiter waiter;
   Mailbox mailbox(waiter);
-  return with_client(flags.common, flags.common.timeout, [&](client::Client& client) {
-    return work({.client = client, .guardian = *guardian, .waiter = waiter, .mailbox = mailbox});
-  });
+  ASSIGN_OR_RETURN(client::Client client, open_client(flags.common, flags.common.timeout));
+  return work({.client = client, .guardian = guardian, .waiter = waiter, .mailbox = mailbox});
 }
 
 void on_slow_registration(const WorkerContext& context, int seconds) {

@@ -39,8 +39,9 @@ struct WorkerContext {
   Mailbox& mailbox;  // It outlives the client, so the client's callbacks may always post to it.
 };
 
-// Starts the guardian and the client, and returns the exit code of `work`. Call it before starting any thread.
-[[nodiscard]] int run_worker(const WorkerFlags& flags, const std::function<int(const WorkerContext&)>& work);
+// Starts the guardian and the client, and calls `work`. Call it before starting any thread.
+[[nodiscard]] Outcome<> run_worker(const WorkerFlags& flags,
+                                   const std::function<Outcome<>(const WorkerContext&)>& work);
 
 // Ends the process if it was told to stop, and says once that the cluster keeps it waiting.
 void on_slow_registration(const WorkerContext& context, int seconds);

@@ -128,7 +128,7 @@ class DevCommand {
   DevCommand(const Arguments& arguments, const Guardian& guardian, DevCluster cluster)
       : arguments_(arguments), guardian_(guardian), cluster_(std::move(cluster)) {}
 
-  Outcome<int> run(const std::string& directory) {
+  Outcome<> run(const std::string& directory) {
     RETURN_IF_ERROR(cluster_.start_all());
     RETURN_IF_ERROR(wait_until_ready());
     if (!arguments_.command.empty()) return run_command();
@@ -136,7 +136,7 @@ class DevCommand {
     while (guardian_.is_alive() && !is_termination_signal(waiter_.wait(now() + kPollInterval).signal)) {
       handle_exits_and_requests(reap_children());
     }
-    return kOk;
+    return {};
   }
 
  private:
@@ -186,7 +186,7 @@ class DevCommand {
     std::fflush(stdout);
   }
 
-  Outcome<int> run_command() {
+  Outcome<> run_command() {
     std::vector<std::string> environment = {"CONCLAVE_ENDPOINTS=" + cluster_.endpoints(),
                                             "ETCDCTL_ENDPOINTS=" + cluster_.endpoints()};
     // The user's TLS and login variables are meant for another cluster, and would make the command use TLS with this
@@ -210,7 +210,7 @@ class DevCommand {
     cluster_.kill_all();
     const CommandEnd& end = events.ended.front();
     if (!end.start_error.empty()) return failed(static_cast<ExitCode>(end.code), end.start_error);
-    return end.code;
+    return exit_with(end.code);
   }
 
   const Arguments& arguments_;
@@ -219,7 +219,7 @@ class DevCommand {
   DevCluster cluster_;
 };
 
-Outcome<int> run_in(const std::string& directory, const Arguments& arguments) {
+Outcome<> run_in(const std::string& directory, const Arguments& arguments) {
   const auto guardian = Guardian::start();
   if (!guardian) return failed(kLocalIo, guardian.error().message);
   guardian->set_schedule({.has_command = true});
@@ -230,19 +230,18 @@ Outcome<int> run_in(const std::string& directory, const Arguments& arguments) {
   return DevCommand(arguments, *guardian, std::move(cluster)).run(directory);
 }
 
-int run(const Arguments& arguments) {
+Outcome<> run(const Arguments& arguments) {
   if (!arguments.unexpected_arguments.empty()) {
-    return report(
-        {kUsage,
-         fmt::format("unknown command 'dev {}': choose from kill, pause, resume", arguments.unexpected_arguments[0]),
-         "A command to run against a new cluster goes after two dashes: conclave dev -- COMMAND ..."});
+    return failed(
+        kUsage,
+        fmt::format("unknown command 'dev {}': choose from kill, pause, resume", arguments.unexpected_arguments[0]),
+        "A command to run against a new cluster goes after two dashes: conclave dev -- COMMAND ...");
   }
-  const Outcome<std::string> directory = make_directory(arguments.directory);
-  if (!directory) return report(directory.error());
-  const Outcome<int> code = run_in(*directory, arguments);
+  ASSIGN_OR_RETURN(const std::string directory, make_directory(arguments.directory));
+  Outcome<> outcome = run_in(directory, arguments);
   std::error_code ignored;
-  if (arguments.directory.empty()) std::filesystem::remove_all(*directory, ignored);
-  return code ? *code : exit_code_of(std::unexpected(code.error()));
+  if (arguments.directory.empty()) std::filesystem::remove_all(directory, ignored);
+  return outcome;
 }
 
 }  // namespace

@@ -196,7 +196,7 @@ void add_dev_faults(const Command& dev) {
     const Command command = dev.add_subcommand(verb, text);
     add_connection_flags(command, arguments->common);
     command.add_required("SERVER", arguments->server, "a name such as n2, a number, or leader");
-    command.on_run([arguments, verb] { return exit_code_of(stop_server(*arguments, verb)); });
+    command.on_run([arguments, verb] { return stop_server(*arguments, verb); });
   };
   add_stop("kill", "crash a server of the throw-away cluster, with SIGKILL");
   add_stop("pause", "freeze a server of the throw-away cluster, with SIGSTOP");
@@ -204,7 +204,7 @@ void add_dev_faults(const Command& dev) {
   add_connection_flags(resume, arguments->common);
   resume.add_optional("SERVER", arguments->server_to_resume,
                       "a name, a number, or leader for those that were stopped as the leader (default: all)");
-  resume.on_run([arguments] { return exit_code_of(resume_servers(*arguments)); });
+  resume.on_run([arguments] { return resume_servers(*arguments); });
 }
 
 }  // namespace conclave::cli

@@ -87,9 +87,9 @@ void Command::set_footer(const std::string& text) const {
   app_->footer(text);
 }
 
-void Command::on_run(std::function<int()> run) const {
+void Command::on_run(std::function<Outcome<>()> run) const {
   app_->callback([app = app_, exit_code = exit_code_, run = std::move(run)] {
-    if (app->get_subcommands().empty()) *exit_code = run();
+    if (app->get_subcommands().empty()) *exit_code = exit_code_of(run());
   });
 }
 

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "cli/framework/command_help.h"
+#include "cli/framework/outcome.h"
 
 namespace CLI {
 class App;
@@ -49,8 +50,8 @@ class Command {
   void require_subcommand() const;
   // Sets the text at the end of the help.
   void set_footer(const std::string& text) const;
-  // `run` returns the exit code. It is not called if the user chose a subcommand of this command.
-  void on_run(std::function<int()> run) const;
+  // The outcome of `run` gives the exit code. It is not called if the user chose a subcommand of this command.
+  void on_run(std::function<Outcome<>()> run) const;
 
   // A name that starts with a dash declares a flag, and any other name a positional argument.
   void add_required(const std::string& name, std::string& target, const std::string& text) const;

@@ -23,7 +23,7 @@ class ConfigTest : public ::testing::Test {
         const auto found = environment_.find(name);
         return found == environment_.end() ? std::nullopt : std::optional(found->second);
       });
-      return 0;
+      return Outcome<>();
     });
   }
   ~ConfigTest() override { std::filesystem::remove(path_); }
@@ -104,7 +104,7 @@ TEST_F(ConfigTest, FlagsAreReplayedOnReload) {
   verb_.on_run([&] {
     saved_flags = given_flags(verb_);
     (void)resolve_settings(verb_, [](const std::string&) { return std::nullopt; });
-    return 0;
+    return Outcome<>();
   });
   ASSERT_EQ(parse("client_listen = 'f:1'\nsnapshot_log_mib = 7\n", {"--client-listen", "c:1", "--insecure-plaintext"}),
             "");

@@ -57,6 +57,10 @@ Failure usage_failure(const Error& error) {
   return {kUsage, error.message, ""};
 }
 
+Failure local_failure(const Error& error) {
+  return {kLocalIo, error.message, ""};
+}
+
 void print_progress(std::string_view text) {
   print_to_stderr(fmt::format("conclave: {}\n", escape_controls(text)));
 }

@@ -20,6 +20,8 @@ struct Failure {
 int report(const Failure& failure);
 // Returns the failure for an invalid argument.
 [[nodiscard]] Failure usage_failure(const Error& error);
+// Returns the failure for a file or process of this machine.
+[[nodiscard]] Failure local_failure(const Error& error);
 // Prints a progress message to stderr.
 void print_progress(std::string_view text);
 // From now on, messages are dropped and counted while standard error is full. A program that has commands to stop in

@@ -25,14 +25,14 @@ struct Arguments {
   std::string output;
 };
 
-int print(const std::string& text) {
+Outcome<> print(const std::string& text) {
   std::fwrite(text.data(), 1, text.size(), stdout);
-  return kOk;
+  return {};
 }
 
-int print_help(const CommandHelp& top, const Arguments& arguments) {
+Outcome<> print_help(const CommandHelp& top, const Arguments& arguments) {
   if ((arguments.man || arguments.markdown) && !arguments.words.empty()) {
-    return report({kUsage, "--man and --markdown describe all commands, and take no COMMAND", ""});
+    return failed(kUsage, "--man and --markdown describe all commands, and take no COMMAND");
   }
   if (arguments.man) return print(man_page(top, server::build_version()));
   if (arguments.markdown) return print(reference_page(top));
@@ -44,16 +44,16 @@ int print_help(const CommandHelp& top, const Arguments& arguments) {
       names.reserve(command->subcommands.size());
       for (const CommandHelp& subcommand : command->subcommands) names.push_back(subcommand.name);
       const std::string meant = closest_match(word, names);
-      return report({kUsage, fmt::format("unknown command '{} {}'", command->path, word),
-                     meant.empty() ? fmt::format("`{} --help` lists the commands.", command->path)
-                                   : fmt::format("Did you mean `{} {}`?", command->path, meant)});
+      return failed(kUsage, fmt::format("unknown command '{} {}'", command->path, word),
+                    meant.empty() ? fmt::format("`{} --help` lists the commands.", command->path)
+                                  : fmt::format("Did you mean `{} {}`?", command->path, meant));
     }
     command = &*found;
   }
   return print(command->terminal_help);
 }
 
-int print_version(const std::string& output) {
+Outcome<> print_version(const std::string& output) {
   if (output == "value") return print(fmt::format("{}\n", server::build_version()));
   if (output != "json") return print(server::version_line() + '\n');
   return print(Json::object({{"version", server::build_version()},

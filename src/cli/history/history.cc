@@ -298,7 +298,7 @@ void add_history(const Command& top) {
   add_output_flag(command, arguments->json);
   command.on_run([command, arguments, limit] {
     if (command.is_given("--limit")) arguments->limit = static_cast<uint64_t>(*limit);
-    return exit_code_of(run_history(*arguments));
+    return run_history(*arguments);
   });
 }
 

@@ -386,7 +386,7 @@ void add_import(const Command& top) {
   command.add_string("--from-user", "NAME", arguments->from_user, "a user of etcd who may read all keys");
   command.add_string("--from-password-file", "FILE", arguments->from_password_file,
                      "the password of --from-user; - is the standard input (default: ask on the terminal)");
-  command.on_run([arguments] { return exit_code_of(run(*arguments)); });
+  command.on_run([arguments] { return run(*arguments); });
 
   const auto options = std::make_shared<server::EmptyClusterOptions>(server::EmptyClusterOptions{.name = "default"});
   const Command prepare_command = command.add_subcommand(
@@ -400,7 +400,7 @@ void add_import(const Command& top) {
       "the cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
   prepare_command.add_number("--above", options->above, {0, server::kBaseRevisionMax},
                              "start above this revision, the same on all servers (default 0)");
-  prepare_command.on_run([options] { return exit_code_of(prepare(*options)); });
+  prepare_command.on_run([options] { return prepare(*options); });
 }
 
 }  // namespace conclave::cli

@@ -70,33 +70,30 @@ void set_range(const Arguments& arguments, Request& request) {
   request.set_range_end(end_of_prefix(arguments.key));
 }
 
-int put(const Arguments& arguments) {
-  auto endpoints = open_endpoints(arguments.common);
-  if (!endpoints) return report(endpoints.error());
+Outcome<> put(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments.common));
   etcdserverpb::PutRequest request;
   request.set_key(arguments.key);
   request.set_value(arguments.value);
   if (arguments.value == "-") {
-    auto value = read_to_end(*stdin, "standard input");
-    if (!value) return report({kLocalIo, value.error().message, ""});
-    request.set_value(std::move(*value));
+    ASSIGN_OR_RETURN(auto value, outcome_of(read_to_end(*stdin, "standard input"), local_failure));
+    request.set_value(std::move(value));
   }
   if (!arguments.lease.empty()) {
     uint64_t lease = 0;
     const char* const end = arguments.lease.data() + arguments.lease.size();
     const auto [at, error] = std::from_chars(arguments.lease.data(), end, lease, 16);
-    if (error != std::errc() || at != end) return report({kUsage, "--lease must be a hexadecimal number", ""});
+    if (error != std::errc() || at != end) return failed(kUsage, "--lease must be a hexadecimal number");
     request.set_lease(static_cast<int64_t>(lease));
   }
-  const auto answer = endpoints->write(rpc::etcd::kv::kPut, request);
-  if (!answer) return report(answer.error());
-  const int64_t revision = answer->header().revision();
+  ASSIGN_OR_RETURN(const auto answer, endpoints.write(rpc::etcd::kv::kPut, request));
+  const int64_t revision = answer.header().revision();
   if (arguments.json()) {
     print_json(Json::object({{"revision", json_number(revision)}}));
   } else {
     print(arguments.output == "value" ? fmt::format("{}\n", revision) : fmt::format("revision {}\n", revision));
   }
-  return kOk;
+  return {};
 }
 
 void print_range(const Arguments& arguments, const etcdserverpb::RangeResponse& answer) {
@@ -121,45 +118,40 @@ void print_range(const Arguments& arguments, const etcdserverpb::RangeResponse& 
   }
 }
 
-int get(const Arguments& arguments) {
-  auto endpoints = open_endpoints(arguments.common);
-  if (!endpoints) return report(endpoints.error());
+Outcome<> get(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments.common));
   etcdserverpb::RangeRequest request;
   set_range(arguments, request);
   request.set_revision(arguments.revision);
   request.set_limit(arguments.limit);
   request.set_serializable(arguments.serializable);
   request.set_keys_only(arguments.keys_only);
-  const auto answer = endpoints->read(rpc::etcd::kv::kRange, request);
-  if (!answer) return report(answer.error());
-  if (answer->kvs_size() == 0 && !arguments.json()) {
+  ASSIGN_OR_RETURN(const auto answer, endpoints.read(rpc::etcd::kv::kRange, request));
+  if (answer.kvs_size() == 0 && !arguments.json()) {
     print_progress(arguments.prefix ? fmt::format("no key begins with '{}'", arguments.key)
                                     : fmt::format("there is no key '{}'", arguments.key));
-    return kNegativeResult;
+    return exit_with(kNegativeResult);
   }
-  print_range(arguments, *answer);
-  return answer->kvs_size() == 0 ? kNegativeResult : kOk;
+  print_range(arguments, answer);
+  return exit_with(answer.kvs_size() == 0 ? kNegativeResult : kOk);
 }
 
-int del(const Arguments& arguments) {
-  auto endpoints = open_endpoints(arguments.common);
-  if (!endpoints) return report(endpoints.error());
+Outcome<> del(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments.common));
   // An unset variable in the shell leaves the prefix empty. Scripts are not asked, because they could not answer.
   if (arguments.prefix && arguments.key.empty() && !arguments.skips_confirmation && can_ask_for_confirmation()) {
-    const Outcome<> confirmed = ask_for_confirmation("Delete every key of the cluster, with all locks and tasks?");
-    if (!confirmed) return report(confirmed.error());
+    RETURN_IF_ERROR(ask_for_confirmation("Delete every key of the cluster, with all locks and tasks?"));
   }
   etcdserverpb::DeleteRangeRequest request;
   set_range(arguments, request);
-  const auto answer = endpoints->write(rpc::etcd::kv::kDeleteRange, request);
-  if (!answer) return report(answer.error());
+  ASSIGN_OR_RETURN(const auto answer, endpoints.write(rpc::etcd::kv::kDeleteRange, request));
   if (arguments.json()) {
     print_json(Json::object(
-        {{"revision", json_number(answer->header().revision())}, {"deleted", json_number(answer->deleted())}}));
+        {{"revision", json_number(answer.header().revision())}, {"deleted", json_number(answer.deleted())}}));
   } else {
-    print(fmt::format("{}{}\n", arguments.output == "value" ? "" : "deleted ", answer->deleted()));
+    print(fmt::format("{}{}\n", arguments.output == "value" ? "" : "deleted ", answer.deleted()));
   }
-  return answer->deleted() == 0 ? kNegativeResult : kOk;
+  return exit_with(answer.deleted() == 0 ? kNegativeResult : kOk);
 }
 
 void print_events(const Arguments& arguments, const etcdserverpb::WatchResponse& response, uint64_t& seen) {
@@ -179,16 +171,15 @@ void print_events(const Arguments& arguments, const etcdserverpb::WatchResponse&
   std::fflush(stdout);
 }
 
-int watch(const Arguments& arguments) {
+Outcome<> watch(const Arguments& arguments) {
   const EventWaiter waiter;
-  auto endpoints = open_endpoints(arguments.common);
-  if (!endpoints) return report(endpoints.error());
-  endpoints->follow_cluster();
+  ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments.common));
+  endpoints.follow_cluster();
   etcdserverpb::WatchCreateRequest request;
   set_range(arguments, request);
   request.set_start_revision(arguments.revision);
   std::atomic<bool> ended = false;
-  int code = kOk;  // written before `ended` is set
+  Outcome<> outcome;  // written before `ended` is set
   uint64_t seen = 0;
   std::unique_ptr<WatchFeed> feed;
   const WatchFeedCallbacks events{.on_events =
@@ -202,17 +193,17 @@ int watch(const Arguments& arguments) {
                                       },
                                   .on_failed =
                                       [&](const Failure& failure) {
-                                        code = report(failure);
+                                        outcome = std::unexpected(failure);
                                         ended = true;
                                         waiter.notify();
                                       }};
-  endpoints->run_on_loop([&] { feed = std::make_unique<WatchFeed>(*endpoints, std::move(request), events); });
+  endpoints.run_on_loop([&] { feed = std::make_unique<WatchFeed>(endpoints, std::move(request), events); });
   int signal = 0;
   while (!ended && !is_termination_signal(signal)) signal = waiter.wait(kNever).signal;
-  endpoints->run_on_loop([&] { feed.reset(); });
+  endpoints.run_on_loop([&] { feed.reset(); });
   // A script that waits for a number of events must not mistake an interruption for success.
-  if (!ended && arguments.count != 0) return 128 + signal;
-  return code;
+  if (!ended && arguments.count != 0) return exit_with(128 + signal);
+  return outcome;
 }
 
 }  // namespace

@@ -119,7 +119,7 @@ void add_kv_txn(const Command& top) {
   txn.add_repeated("--put", "KEY=VALUE", arguments->puts, "write this value; the key ends at the first =");
   txn.add_repeated("--del", "KEY", arguments->deletes, "delete this key");
   txn.add_choice("-o,--output", arguments->output, {"table", "json", "value"}, "the output format");
-  txn.on_run([arguments] { return exit_code_of(run(*arguments)); });
+  txn.on_run([arguments] { return run(*arguments); });
 }
 
 }  // namespace conclave::cli

@@ -103,7 +103,7 @@ void add_kv_usage(const Command& top) {
   command.add_string("PREFIX", "TEXT", arguments->prefix, "look only at the keys with this prefix");
   command.add_bounded("--limit", arguments->limit, {1, 1000}, "the most prefixes to list (default 20)");
   add_output_flag(command, arguments->json);
-  command.on_run([arguments] { return exit_code_of(run(*arguments)); });
+  command.on_run([arguments] { return run(*arguments); });
 }
 
 }  // namespace conclave::cli

@@ -286,7 +286,7 @@ void add_namespace_move(const Command& parent) {
   command.add_string("--to-user", "NAME", arguments->to_user, "a user of the other cluster with the role root");
   command.add_string("--to-password-file", "FILE", arguments->to_password_file,
                      "the password of --to-user; - is the standard input (default: ask on the terminal)");
-  command.on_run([arguments] { return exit_code_of(run(*arguments)); });
+  command.on_run([arguments] { return run(*arguments); });
 }
 
 }  // namespace conclave::cli

@@ -139,10 +139,10 @@ void add_namespace(const Command& top) {
     const Command added = parent.add_subcommand(name, text);
     add_connection_flags(added, arguments->common);
     added.add_required("NAME", arguments->name, "the namespace");
-    added.on_run([arguments, run] {
-      if (!is_utf8(arguments->name)) return report({kUsage, "names must be valid UTF-8", ""});
-      Outcome<Endpoints> cluster = open_endpoints(arguments->common);
-      return cluster ? exit_code_of(run(*arguments, *cluster)) : report(cluster.error());
+    added.on_run([arguments, run]() -> Outcome<> {
+      if (!is_utf8(arguments->name)) return failed(kUsage, "names must be valid UTF-8");
+      ASSIGN_OR_RETURN(Endpoints cluster, open_endpoints(arguments->common));
+      return run(*arguments, cluster);
     });
     return added;
   };

@@ -70,39 +70,39 @@ const char* access_text(bool read, bool write) {
   return read ? "read" : "write";
 }
 
-// Each public method implements a subcommand and returns its exit code.
+// Each public method implements a subcommand.
 class AccessCommands {
  public:
   AccessCommands(const Arguments& arguments, Endpoints& endpoints) : arguments_(arguments), endpoints_(endpoints) {}
 
-  int init() {
-    const auto password = new_password("root");
-    if (!password) return report(usage_failure(password.error()));
+  Outcome<> init() {
+    ASSIGN_OR_RETURN(const auto password, outcome_of(new_password("root"), usage_failure));
     v1::InitAuth request;
-    request.set_password(*password);
+    request.set_password(password);
     return change(rpc::auth::kInit, request,
                   "created user root and enabled access control; commands now need --user or a user's certificate");
   }
 
-  int enable() { return change(rpc::etcd::auth::kAuthEnable, pb::AuthEnableRequest(), "access control is enabled"); }
+  Outcome<> enable() {
+    return change(rpc::etcd::auth::kAuthEnable, pb::AuthEnableRequest(), "access control is enabled");
+  }
 
-  int disable() {
+  Outcome<> disable() {
     return change(rpc::etcd::auth::kAuthDisable, pb::AuthDisableRequest(),
                   "access control is disabled; users and roles are kept");
   }
 
-  int status() {
-    const auto answer = endpoints_.read(rpc::etcd::auth::kAuthStatus);
-    if (!answer) return report(answer.error());
+  Outcome<> status() {
+    ASSIGN_OR_RETURN(const auto answer, endpoints_.read(rpc::etcd::auth::kAuthStatus));
     if (arguments_.json) {
-      print_json(Json::object({{"enabled", answer->enabled()}, {"revision", json_number(answer->authrevision())}}));
+      print_json(Json::object({{"enabled", answer.enabled()}, {"revision", json_number(answer.authrevision())}}));
     } else {
-      fmt::print("access control is {}\n", answer->enabled() ? "enabled" : "disabled");
+      fmt::print("access control is {}\n", answer.enabled() ? "enabled" : "disabled");
     }
-    return kOk;
+    return {};
   }
 
-  int explain_access() {
+  Outcome<> explain_access() {
     const std::string& action = arguments_.action;
     KeyRangeArgument keys = key_range_of(arguments_);
     if (action == "lock" || action == "elect") {
@@ -116,7 +116,7 @@ class AccessCommands {
     request.set_read(action != "put" && action != "del" && action != "write");
     request.set_write(action != "get" && action != "watch" && action != "read");
     const auto answer = endpoints_.read(rpc::auth::kExplain, request);
-    if (!answer) return report(with_names(answer.error()));
+    if (!answer) return std::unexpected(with_names(answer.error()));
     std::vector<std::string> grants;
     Json permissions = Json::array();
     if (answer->root()) grants.emplace_back("role root, which allows everything");
@@ -140,13 +140,11 @@ class AccessCommands {
                  listed.empty() ? "" : " and has only " + listed);
     }
     if (!answer->enabled()) print_progress("access control is disabled, so everything is allowed for now");
-    return answer->allowed() ? kOk : kNegativeResult;
+    return exit_with(answer->allowed() ? kOk : kNegativeResult);
   }
 
-  int add_user() {
-    if (!arguments_.role.empty()) {
-      if (const Outcome<> found = check_namespace(); !found) return report(found.error());
-    }
+  Outcome<> add_user() {
+    if (!arguments_.role.empty()) RETURN_IF_ERROR(check_namespace());
     pb::AuthUserAddRequest request;
     request.set_name(arguments_.user);
     request.mutable_options()->set_no_password(arguments_.no_password);
@@ -154,45 +152,44 @@ class AccessCommands {
       // etcdctl accepts NAME:PASSWORD for this argument. If that were taken as a name, the password would end up in
       // user lists and logs.
       if (arguments_.user.contains(':')) {
-        return report({kUsage, "give only the user's name, without ':'",
-                       "The password is read from the terminal or from --new-password-file."});
+        return failed(kUsage, "give only the user's name, without ':'",
+                      "The password is read from the terminal or from --new-password-file.");
       }
-      const auto password = new_password(arguments_.user);
-      if (!password) return report(usage_failure(password.error()));
-      request.set_password(*password);
+      ASSIGN_OR_RETURN(const auto password, outcome_of(new_password(arguments_.user), usage_failure));
+      request.set_password(password);
     }
-    const int code = change(rpc::etcd::auth::kUserAdd, request, "added user " + arguments_.user);
-    return code == kOk && !arguments_.role.empty() ? grant_role() : code;
+    RETURN_IF_ERROR(change(rpc::etcd::auth::kUserAdd, request, "added user " + arguments_.user));
+    return arguments_.role.empty() ? Outcome<>() : grant_role();
   }
 
-  int delete_user() {
+  Outcome<> delete_user() {
     pb::AuthUserDeleteRequest request;
     request.set_name(arguments_.user);
     return change(rpc::etcd::auth::kUserDelete, request, "deleted user " + arguments_.user);
   }
 
-  int get_user() {
+  Outcome<> get_user() {
     pb::AuthUserGetRequest request;
     request.set_name(arguments_.user);
     const auto answer = endpoints_.read(rpc::etcd::auth::kUserGet, request);
-    return answer ? print_names("roles", answer->roles()) : report(with_names(answer.error()));
+    if (!answer) return std::unexpected(with_names(answer.error()));
+    return print_names("roles", answer->roles());
   }
 
-  int list_users() {
-    const auto answer = endpoints_.read(rpc::etcd::auth::kUserList);
-    return answer ? print_names("users", answer->users()) : report(answer.error());
+  Outcome<> list_users() {
+    ASSIGN_OR_RETURN(const auto answer, endpoints_.read(rpc::etcd::auth::kUserList));
+    return print_names("users", answer.users());
   }
 
-  int change_password() {
-    const auto password = new_password(arguments_.user);
-    if (!password) return report(usage_failure(password.error()));
+  Outcome<> change_password() {
+    ASSIGN_OR_RETURN(const auto password, outcome_of(new_password(arguments_.user), usage_failure));
     pb::AuthUserChangePasswordRequest request;
     request.set_name(arguments_.user);
-    request.set_password(*password);
+    request.set_password(password);
     return change(rpc::etcd::auth::kUserChangePassword, request, "changed the password of " + arguments_.user);
   }
 
-  int grant_role() {
+  Outcome<> grant_role() {
     pb::AuthUserGrantRoleRequest request;
     request.set_user(arguments_.user);
     request.set_role(arguments_.role);
@@ -200,7 +197,7 @@ class AccessCommands {
                   fmt::format("granted role {} to user {}", arguments_.role, arguments_.user));
   }
 
-  int revoke_role() {
+  Outcome<> revoke_role() {
     pb::AuthUserRevokeRoleRequest request;
     request.set_name(arguments_.user);
     request.set_role(arguments_.role);
@@ -208,30 +205,30 @@ class AccessCommands {
                   fmt::format("revoked role {} from user {}", arguments_.role, arguments_.user));
   }
 
-  int sign_out() {
+  Outcome<> sign_out() {
     v1::SignOutUser request;
     request.set_name(arguments_.user);
     return change(rpc::auth::kSignOut, request,
                   fmt::format("revoked all tokens of {}; the password stays valid", arguments_.user));
   }
 
-  int add_role() {
+  Outcome<> add_role() {
     pb::AuthRoleAddRequest request;
     request.set_name(arguments_.role);
     return change(rpc::etcd::auth::kRoleAdd, request, "added role " + arguments_.role);
   }
 
-  int delete_role() {
+  Outcome<> delete_role() {
     pb::AuthRoleDeleteRequest request;
     request.set_role(arguments_.role);
     return change(rpc::etcd::auth::kRoleDelete, request, "deleted role " + arguments_.role);
   }
 
-  int get_role() {
+  Outcome<> get_role() {
     pb::AuthRoleGetRequest request;
     request.set_role(arguments_.role);
     const auto answer = endpoints_.read(rpc::etcd::auth::kRoleGet, request);
-    if (!answer) return report(with_names(answer.error()));
+    if (!answer) return std::unexpected(with_names(answer.error()));
     Table table({"ACCESS", "KEYS"});
     Json permissions = Json::array();
     for (const authpb::Permission& each : answer->perm()) {
@@ -242,15 +239,15 @@ class AccessCommands {
       permissions.append(permission_json(arguments_.role, access, keys));
     }
     fmt::print("{}", arguments_.json ? Json::object({{"permissions", permissions}}).text() + '\n' : table.text());
-    return kOk;
+    return {};
   }
 
-  int list_roles() {
-    const auto answer = endpoints_.read(rpc::etcd::auth::kRoleList);
-    return answer ? print_names("roles", answer->roles()) : report(answer.error());
+  Outcome<> list_roles() {
+    ASSIGN_OR_RETURN(const auto answer, endpoints_.read(rpc::etcd::auth::kRoleList));
+    return print_names("roles", answer.roles());
   }
 
-  int grant_permission() {
+  Outcome<> grant_permission() {
     const KeyRangeArgument keys = key_range_of(arguments_);
     pb::AuthRoleGrantPermissionRequest request;
     request.set_name(arguments_.role);
@@ -265,7 +262,7 @@ class AccessCommands {
                               keys.end.empty() ? " (this key only)" : "", arguments_.role));
   }
 
-  int revoke_permission() {
+  Outcome<> revoke_permission() {
     const KeyRangeArgument keys = key_range_of(arguments_);
     pb::AuthRoleRevokePermissionRequest request;
     request.set_role(arguments_.role);
@@ -287,13 +284,13 @@ class AccessCommands {
   }
 
   template <class Request, class Response>
-  int change(rpc::Method<Request, Response> method, const Request& request, const std::string& done) {
+  Outcome<> change(rpc::Method<Request, Response> method, const Request& request, const std::string& done) {
     const std::string_view path = method.path;
     const Answer answer =
         endpoints_.call(path, request.SerializeAsString(), RetryPolicy::kNonIdempotent, arguments_.common.timeout);
     if (answer.status.ok()) {
       fmt::print("{}\n", escape_controls(done));
-      return kOk;
+      return {};
     }
     Failure failure = endpoints_.failure_of(answer);
     if (client::is_permission_denied(answer.status)) {
@@ -310,7 +307,7 @@ class AccessCommands {
     } else if (failure.reason == reason::kRootNeeded && path.contains("/User")) {
       failure.hint = "The user root and its role root must stay while access control is enabled.";
     }
-    return report(with_names(failure));
+    return std::unexpected(with_names(failure));
   }
 
   // etcd's errors do not name the user or the role.
@@ -345,15 +342,15 @@ class AccessCommands {
     return password;
   }
 
-  [[nodiscard]] int print_names(std::string_view what,
-                                const google::protobuf::RepeatedPtrField<std::string>& names) const {
+  [[nodiscard]] Outcome<> print_names(std::string_view what,
+                                      const google::protobuf::RepeatedPtrField<std::string>& names) const {
     if (arguments_.json) {
       print_json(Json::object({{std::string(what), json_array(names)}}));
-      return kOk;
+      return {};
     }
     for (const std::string& name : names) fmt::print("{}\n", escape_controls(name));
     if (names.empty()) print_progress(fmt::format("no {}", what));
-    return kOk;
+    return {};
   }
 
   static Json permission_json(std::string_view role, std::string_view access, const KeyRangeArgument& keys) {
@@ -368,12 +365,12 @@ class AccessCommands {
 // Declares a subcommand and then its arguments, in the order in which they are typed.
 class SubcommandBuilder {
  public:
-  SubcommandBuilder(const Command& parent, const char* name, const char* text, int (AccessCommands::*run)())
+  SubcommandBuilder(const Command& parent, const char* name, const char* text, Outcome<> (AccessCommands::*run)())
       : verb_(parent.add_subcommand(name, text)) {
     add_connection_flags(verb_, arguments_->common);
-    verb_.on_run([arguments = arguments_, run] {
-      auto endpoints = open_endpoints(arguments->common);
-      return endpoints ? (AccessCommands(*arguments, *endpoints).*run)() : report(endpoints.error());
+    verb_.on_run([arguments = arguments_, run]() -> Outcome<> {
+      ASSIGN_OR_RETURN(Endpoints endpoints, open_endpoints(arguments->common));
+      return (AccessCommands(*arguments, endpoints).*run)();
     });
   }
 
@@ -431,7 +428,7 @@ class SubcommandBuilder {
 void add_access(const Command& top) {
   Command parent = top.add_subcommand("auth", "enable, disable and explain access control");
   parent.require_subcommand();
-  const auto verb = [&](const char* name, const char* text, int (AccessCommands::*run)()) {
+  const auto verb = [&](const char* name, const char* text, Outcome<> (AccessCommands::*run)()) {
     return SubcommandBuilder(parent, name, text, run);
   };
   verb("init", "create the user root and enable access control", &AccessCommands::init).new_password();

@@ -37,8 +37,8 @@ struct Arguments {
   bool force = false;
 };
 
-int io_failure(const std::string& path) {
-  return report({kLocalIo, fmt::format("{}: {}", path, std::generic_category().message(errno)), ""});
+Outcome<> io_failure(const std::string& path) {
+  return failed(kLocalIo, fmt::format("{}: {}", path, std::generic_category().message(errno)));
 }
 
 bool exists(const std::string& path) {
@@ -66,20 +66,17 @@ Status write_file(const std::string& path, const std::string& text, mode_t mode)
 }
 
 // Writes `base`.key and then `base`.pem, so that a certificate never exists without its key.
-int write_certificate_and_key(const std::string& base, const net::CertificateAndKey& made, bool force) {
+Outcome<> write_certificate_and_key(const std::string& base, const net::CertificateAndKey& made, bool force) {
   const std::string certificate = base + ".pem";
   const std::string key = base + ".key";
   for (const std::string& path : {certificate, key}) {
     if (!force && exists(path))
-      return report({kNegativeResult, fmt::format("{} already exists", path), "--force replaces it"});
+      return failed(kNegativeResult, fmt::format("{} already exists", path), "--force replaces it");
   }
-  if (const Status wrote = write_file(key, made.key, 0600); !wrote)
-    return report({kLocalIo, wrote.error().message, ""});
-  if (const Status wrote = write_file(certificate, made.certificate, 0644); !wrote) {
-    return report({kLocalIo, wrote.error().message, ""});
-  }
+  RETURN_IF_ERROR(outcome_of(write_file(key, made.key, 0600), local_failure));
+  RETURN_IF_ERROR(outcome_of(write_file(certificate, made.certificate, 0644), local_failure));
   fmt::print("{}\n{}\n", certificate, key);
-  return kOk;
+  return {};
 }
 
 net::Validity validity_of(int64_t days) {
@@ -87,12 +84,13 @@ net::Validity validity_of(int64_t days) {
   return {.from = now - kBackdateSeconds, .until = now + days * kDaySeconds};
 }
 
-int init(const Arguments& arguments) {
+Outcome<> init(const Arguments& arguments) {
   const std::string base = arguments.directory + "/ca";
   if (::mkdir(arguments.directory.c_str(), 0700) != 0 && errno != EEXIST) return io_failure(arguments.directory);
-  const auto made = net::make_certificate_authority(arguments.name, validity_of(arguments.days));
-  if (!made) return report(usage_failure(made.error()));
-  return write_certificate_and_key(base, *made, arguments.force);
+  ASSIGN_OR_RETURN(
+      const auto made,
+      outcome_of(net::make_certificate_authority(arguments.name, validity_of(arguments.days)), usage_failure));
+  return write_certificate_and_key(base, made, arguments.force);
 }
 
 // Accepts both repeated flags and comma-separated lists.
@@ -108,23 +106,25 @@ Result<std::vector<std::string>> hosts_of(const std::vector<std::string>& given)
   return hosts;
 }
 
-int issue(const Arguments& arguments) {
+Outcome<> issue(const Arguments& arguments) {
   const auto hosts = hosts_of(arguments.hosts);
-  if (!hosts) return report({kUsage, "--host: " + hosts.error().message, ""});
+  if (!hosts) return failed(kUsage, "--host: " + hosts.error().message);
   if (arguments.use == net::CertificateUse::kServer && hosts->empty()) {
-    return report({kUsage, "a server's certificate needs --host: clients check it", ""});
+    return failed(kUsage, "a server's certificate needs --host: clients check it");
   }
   if (arguments.name.find('/') != std::string::npos || arguments.name == "ca") {
-    return report({kUsage, fmt::format("'{}' cannot be a certificate's name", arguments.name), ""});
+    return failed(kUsage, fmt::format("'{}' cannot be a certificate's name", arguments.name));
   }
   const auto certificate = read_file(arguments.directory + "/ca.pem");
-  if (!certificate) return report({kLocalIo, certificate.error().message, "`conclave cert init` creates a CA."});
-  const auto key = read_file(arguments.directory + "/ca.key");
-  if (!key) return report({kLocalIo, key.error().message, ""});
-  const auto made = net::issue_certificate(
-      {.certificate = *certificate, .key = *key},
-      {.name = arguments.name, .use = arguments.use, .hosts = *hosts, .validity = validity_of(arguments.days)});
-  if (!made) return report(usage_failure(made.error()));
+  if (!certificate) return failed(kLocalIo, certificate.error().message, "`conclave cert init` creates a CA.");
+  ASSIGN_OR_RETURN(const auto key, outcome_of(read_file(arguments.directory + "/ca.key"), local_failure));
+  ASSIGN_OR_RETURN(
+      const auto made,
+      outcome_of(
+          net::issue_certificate(
+              {.certificate = *certificate, .key = key},
+              {.name = arguments.name, .use = arguments.use, .hosts = *hosts, .validity = validity_of(arguments.days)}),
+          usage_failure));
   const auto authority = net::TlsContext::load(net::TlsRole::kClient, {.ca = arguments.directory + "/ca.pem"}, {});
   if (authority && !(*authority)->ends().empty()) {
     // A CA that was made just now for the same number of days ends a moment earlier.
@@ -136,7 +136,7 @@ int issue(const Arguments& arguments) {
   const char* const kind = arguments.use == net::CertificateUse::kServer ? "server"
                            : arguments.use == net::CertificateUse::kPeer ? "peer"
                                                                          : "client";
-  return write_certificate_and_key(fmt::format("{}/{}-{}", arguments.directory, kind, arguments.name), *made,
+  return write_certificate_and_key(fmt::format("{}/{}-{}", arguments.directory, kind, arguments.name), made,
                                    arguments.force);
 }
 

@@ -213,7 +213,7 @@ void add_debug(const Command& top) {
       "save each server's status, metrics and log, and the lists of locks and other objects, without any values");
   add_connection_flags(bundle, arguments->common);
   bundle.add_optional("FILE", arguments->file, "a new file (default conclave-debug-DATE-TIME.tar.gz)");
-  bundle.on_run([arguments] { return exit_code_of(run(*arguments)); });
+  bundle.on_run([arguments] { return run(*arguments); });
 }
 
 }  // namespace conclave::cli

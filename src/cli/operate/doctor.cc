@@ -40,7 +40,7 @@ void add_doctor(const Command& top) {
   add_duration_flag(doctor, "--long-wait", arguments->long_wait,
                     "warn when a client has waited this long for a lock, or a task for a worker (default 5m)");
   add_output_flag(doctor, arguments->json);
-  doctor.on_run([arguments] { return exit_code_of(run(*arguments)); });
+  doctor.on_run([arguments] { return run(*arguments); });
 }
 
 }  // namespace conclave::cli

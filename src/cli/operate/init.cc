@@ -37,22 +37,22 @@ void wait_for_servers(Endpoints& endpoints) {
   }
 }
 
-int run(const Arguments& arguments) {
-  auto endpoints = open_endpoints(arguments.common);
-  if (!endpoints) return report(endpoints.error());
-  wait_for_servers(*endpoints);
+Outcome<> run(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments.common));
+  wait_for_servers(endpoints);
   const Answer answer =
-      endpoints->call(rpc::cluster::kInit.path, {}, RetryPolicy::kIdempotentWrite, arguments.common.timeout);
+      endpoints.call(rpc::cluster::kInit.path, {}, RetryPolicy::kIdempotentWrite, arguments.common.timeout);
   // Report the server's error as it is, without fetching the cluster's status to explain it.
-  if (!answer.status.ok()) return report(endpoints->failure_from_status(answer));
+  if (!answer.status.ok()) return std::unexpected(endpoints.failure_from_status(answer));
   v1::InitResponse begun;
-  if (!begun.ParseFromString(answer.message)) return report(endpoints->unparsable_response_failure(answer.endpoint));
+  if (!begun.ParseFromString(answer.message))
+    return std::unexpected(endpoints.unparsable_response_failure(answer.endpoint));
   if (arguments.json) {
     print_json(Json::object({{"cluster", json_hex(begun.cluster_id())}, {"already", begun.already()}}));
   } else {
     fmt::print("cluster {:x} {}\n", begun.cluster_id(), begun.already() ? "is already initialized" : "initialized");
   }
-  return kOk;
+  return {};
 }
 
 }  // namespace

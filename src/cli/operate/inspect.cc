@@ -20,10 +20,10 @@ struct Arguments {
   bool json = false;
 };
 
-int report_inspect_error(const Error& error) {
-  fmt::print(stderr, "conclave: {} ({})\n", error.message, to_string(error.code));
-  if (error.code == ErrorCode::kNotFound || error.code == ErrorCode::kMalformed) return kNegativeResult;
-  return error.code == ErrorCode::kUnreadable ? kNegativeResult : kLocalIo;
+Failure inspect_failure(const Error& error) {
+  const bool is_negative =
+      error.code == ErrorCode::kNotFound || error.code == ErrorCode::kMalformed || error.code == ErrorCode::kUnreadable;
+  return {is_negative ? kNegativeResult : kLocalIo, fmt::format("{} ({})", error.message, to_string(error.code)), ""};
 }
 
 std::string describe(const wal::Hole& hole) {
@@ -125,7 +125,7 @@ Json json_of(const wal::LogInspection& log) {
                        {"damage", damage}});
 }
 
-int inspect_wal(const Arguments& arguments) {
+Outcome<> inspect_wal(const Arguments& arguments) {
   // Accept either the data directory or its log subdirectory.
   std::filesystem::path path = arguments.path;
   std::error_code ignored;
@@ -135,16 +135,14 @@ int inspect_wal(const Arguments& arguments) {
     const std::filesystem::path own = slash ? absolute.parent_path() : absolute;
     if (own.filename() == wal::kLogDirectory) path = own.parent_path();
   }
-  auto disk = env::PosixDisk::open_directory(path.string());
-  if (!disk) return report_inspect_error(disk.error());
-  const auto log = wal::inspect_log(**disk);
-  if (!log) return report_inspect_error(log.error());
+  ASSIGN_OR_RETURN(auto disk, outcome_of(env::PosixDisk::open_directory(path.string()), inspect_failure));
+  ASSIGN_OR_RETURN(const auto log, outcome_of(wal::inspect_log(*disk), inspect_failure));
   if (arguments.json) {
-    print_json(json_of(*log));
+    print_json(json_of(log));
   } else {
-    print_table(*log);
+    print_table(log);
   }
-  return log->damaged() ? kNegativeResult : kOk;
+  return exit_with(log.damaged() ? kNegativeResult : kOk);
 }
 
 struct InspectedSnapshot {
@@ -211,30 +209,27 @@ void print_snapshots(const std::vector<InspectedSnapshot>& snapshots, bool json)
   }
 }
 
-int inspect_snapshot(const Arguments& arguments) {
+Outcome<> inspect_snapshot(const Arguments& arguments) {
   std::filesystem::path path = arguments.path;
   std::error_code ignored;
   std::vector<InspectedSnapshot> snapshots;
   if (std::filesystem::is_directory(path, ignored)) {
-    auto disk = env::PosixDisk::open_directory(path.string());
-    if (!disk) return report_inspect_error(disk.error());
-    const auto names = wal::list_snapshots(**disk);
-    if (!names) return report_inspect_error(names.error());
-    for (const wal::SnapshotName& name : *names) snapshots.push_back(read_snapshot(**disk, wal::snapshot_path(name)));
+    ASSIGN_OR_RETURN(auto disk, outcome_of(env::PosixDisk::open_directory(path.string()), inspect_failure));
+    ASSIGN_OR_RETURN(const auto names, outcome_of(wal::list_snapshots(*disk), inspect_failure));
+    for (const wal::SnapshotName& name : names) snapshots.push_back(read_snapshot(*disk, wal::snapshot_path(name)));
   } else {
     const std::filesystem::path parent = path.has_parent_path() ? path.parent_path() : std::filesystem::path(".");
-    auto disk = env::PosixDisk::open_directory(parent.string());
-    if (!disk) return report_inspect_error(disk.error());
+    ASSIGN_OR_RETURN(auto disk, outcome_of(env::PosixDisk::open_directory(parent.string()), inspect_failure));
     if (!std::filesystem::exists(path, ignored)) {
-      return report_inspect_error({ErrorCode::kNotFound, fmt::format("{}: no such file", path.string())});
+      return std::unexpected(inspect_failure({ErrorCode::kNotFound, fmt::format("{}: no such file", path.string())}));
     }
-    snapshots.push_back(read_snapshot(**disk, path.filename().string()));
+    snapshots.push_back(read_snapshot(*disk, path.filename().string()));
   }
   print_snapshots(snapshots, arguments.json);
   for (const InspectedSnapshot& snapshot : snapshots) {
-    if (!snapshot.damage.empty()) return kNegativeResult;
+    if (!snapshot.damage.empty()) return exit_with(kNegativeResult);
   }
-  return kOk;
+  return {};
 }
 
 }  // namespace

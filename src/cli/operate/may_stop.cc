@@ -96,14 +96,14 @@ class MayStopCommand {
   MayStopCommand(const MayStopArguments& arguments, const EventWaiter& waiter, Endpoints& endpoints)
       : arguments_(arguments), waiter_(waiter), endpoints_(endpoints) {}
 
-  int run() {
-    if (const Outcome<> found = find_member(); !found) return report(found.error());
+  Outcome<> run() {
+    RETURN_IF_ERROR(find_member());
     const Outcome<> done = arguments_.cancels ? cancel() : wait_for_permit();
     if (!done) {
       // A permit that nobody uses would hold up all other servers.
       if (may_have_new_permit_ && !cancel())
         print_progress(fmt::format("{} may have a permit now; run this command with --cancel", name_));
-      return report(done.error());
+      return std::unexpected(done.error());
     }
     if (!arguments_.cancels && uses_tls_) warn_if_silent();
     if (arguments_.json) {
@@ -111,7 +111,7 @@ class MayStopCommand {
     } else {
       fmt::print("{} {}\n", name_, arguments_.cancels ? "has no permit to stop" : "may stop");
     }
-    return kOk;
+    return {};
   }
 
  private:
@@ -256,13 +256,12 @@ void add_may_stop(const Command& member) {
   verb.add_switch("--cancel", arguments->cancels, "end the permit of a server that will not be stopped after all");
   verb.forbid_together("--cancel", "--wait");
   verb.forbid_together("--cancel", "--for");
-  verb.on_run([arguments] {
-    if (arguments->duration <= Duration::zero()) return report({kUsage, "--for must be longer than 0", ""});
+  verb.on_run([arguments]() -> Outcome<> {
+    if (arguments->duration <= Duration::zero()) return failed(kUsage, "--for must be longer than 0");
     const EventWaiter waiter;
-    auto endpoints = open_endpoints(arguments->common);
-    if (!endpoints) return report(endpoints.error());
-    endpoints->follow_cluster();
-    return MayStopCommand(*arguments, waiter, *endpoints).run();
+    ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments->common));
+    endpoints.follow_cluster();
+    return MayStopCommand(*arguments, waiter, endpoints).run();
   });
 }
 

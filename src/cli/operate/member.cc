@@ -135,12 +135,12 @@ const char* role_of(const Member& member, const v1::ServerStatus& status) {
   return status.is_replica() ? "replica" : "learner";
 }
 
-int list_members(Endpoints& endpoints, const Arguments& arguments) {
+Outcome<> list_members(Endpoints& endpoints, const Arguments& arguments) {
   auto members = list(endpoints, kLinearizableListTimeout);
   if (!members) {
     // Without a quorum, fall back to a server's local list, which may be stale.
     const auto known = endpoints.read(rpc::etcd::cluster::kMemberList);
-    if (!known) return report(members.error());
+    if (!known) return std::unexpected(members.error());
     print_progress(fmt::format("this is one server's list, which may be stale: {}", members.error().message));
     members = *known;
   }
@@ -157,7 +157,7 @@ int list_members(Endpoints& endpoints, const Arguments& arguments) {
     };
     print_json(Json::object({{"cluster", json_hex(members->header().cluster_id())},
                              {"members", json_array(members->members(), with_placement)}}));
-    return kOk;
+    return {};
   }
   Table table({"ID", "NAME", "ROLE", "PEERS", "CLIENTS"});
   for (const Member& member : members->members()) {
@@ -166,7 +166,7 @@ int list_members(Endpoints& endpoints, const Arguments& arguments) {
                member.clienturls().empty() ? "-" : fmt::format("{}", fmt::join(member.clienturls(), ","))});
   }
   fmt::print("{}", table.text());
-  return kOk;
+  return {};
 }
 
 // Returns the command line that starts the new server.
@@ -198,18 +198,17 @@ void advise_founder(const etcdserverpb::MemberListResponse& members, uint64_t ad
 }
 
 // Adds a member, optionally in place of `arguments.member`.
-int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
-  const auto parsed = server::parse_join(arguments.server_entry);
-  if (!parsed) return report(usage_failure(parsed.error()));
-  if (parsed->size() != 1) return report({kUsage, "one server at a time: NAME=HOST:PORT", ""});
-  const server::JoinEntry& server_entry = parsed->front();
+Outcome<> add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
+  ASSIGN_OR_RETURN(const auto parsed, outcome_of(server::parse_join(arguments.server_entry), usage_failure));
+  if (parsed.size() != 1) return failed(kUsage, "one server at a time: NAME=HOST:PORT");
+  const server::JoinEntry& server_entry = parsed.front();
   const std::string address = server_entry.address().text();
   const Duration timeout = arguments.common.timeout;
-  if (const Status valid = server::check_zone_name(arguments.zone); !valid) return report(usage_failure(valid.error()));
-  if (arguments.learner && arguments.replica) return report({kUsage, "--learner and --replica cannot be combined", ""});
+  RETURN_IF_ERROR(outcome_of(server::check_zone_name(arguments.zone), usage_failure));
+  if (arguments.learner && arguments.replica) return failed(kUsage, "--learner and --replica cannot be combined");
   if (arguments.spare) {
     // An older server would add a plain replica.
-    if (const auto able = check_upkeep_level(endpoints); !able) return report(able.error());
+    RETURN_IF_ERROR(check_upkeep_level(endpoints));
   }
   const bool votes = !arguments.learner && !arguments.replica && !arguments.spare;
   const v1::StatusResponse view = view_of(endpoints);
@@ -217,14 +216,12 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   std::expected<v1::AddMemberResponse, Failure> answer;
   std::string gone;
   if (replaces) {
-    const auto before = list(endpoints, timeout);
-    if (!before) return report(before.error());
-    const auto old = find(*before, arguments.member);
-    if (!old) return report(old.error());
-    gone = name_of(*old);
-    leaving = old->id();
+    ASSIGN_OR_RETURN(const auto before, list(endpoints, timeout));
+    ASSIGN_OR_RETURN(const auto old, find(before, arguments.member));
+    gone = name_of(old);
+    leaving = old.id();
     v1::ReplaceMemberRequest request;
-    request.set_old_id(old->id());
+    request.set_old_id(old.id());
     request.set_name(server_entry.name);
     request.set_address(address);
     answer = endpoints.write(rpc::cluster::kReplaceMember, request);
@@ -239,27 +236,26 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   }
   if (!answer) {
     const std::string change = replaces ? fmt::format("replace member {} with", gone) : "add member";
-    return report(explain_refusal(fmt::format("{} {}", change, server_entry.name), answer.error()));
+    return std::unexpected(explain_refusal(fmt::format("{} {}", change, server_entry.name), answer.error()));
   }
   if (arguments.replica && !answer->is_replica()) {
-    return report({kNegativeResult,
-                   fmt::format("the server is too old for replicas, and added {} as a learner", server_entry.name),
-                   "Remove it with `conclave member rm`, and upgrade the servers."});
+    return failed(kNegativeResult,
+                  fmt::format("the server is too old for replicas, and added {} as a learner", server_entry.name),
+                  "Remove it with `conclave member rm`, and upgrade the servers.");
   }
   if (votes) warn_of_zone_loss(view, leaving, arguments.zone);
   if (arguments.spare && arguments.zone.empty() && server::has_zones(view))
     print_progress("warning: start the spare with a --zone, or it cannot replace a voter that has one");
-  const auto members = list(endpoints, timeout);
-  if (!members) return report(members.error());
-  const std::string line = start_command_line(*members, server_entry, answer->cluster_id()) +
+  ASSIGN_OR_RETURN(const auto members, list(endpoints, timeout));
+  const std::string line = start_command_line(members, server_entry, answer->cluster_id()) +
                            (arguments.zone.empty() ? "" : " --zone " + arguments.zone);
-  if (!replaces && members->members_size() == 2) advise_founder(*members, answer->id());
+  if (!replaces && members.members_size() == 2) advise_founder(members, answer->id());
   if (arguments.json) {
     print_json(Json::object({{"cluster", json_hex(answer->cluster_id())},
                              {"id", json_hex(answer->id())},
                              {"start", line},
-                             {"members", json_array(members->members(), json_of)}}));
-    return kOk;
+                             {"members", json_array(members.members(), json_of)}}));
+    return {};
   }
   print_progress(
       replaces ? fmt::format("replaced member {} with {} ({:x}), which votes once it has caught up; start it:", gone,
@@ -270,83 +266,76 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
                              : arguments.learner ? " as a learner, which does not vote"
                                                  : ", which votes once it has caught up"));
   fmt::print("{}\n", line);
-  return kOk;
+  return {};
 }
 
 template <class Request, class Response>
-int change_member(Endpoints& endpoints, const Arguments& arguments, rpc::Method<Request, Response> method) {
-  const auto members = list(endpoints, arguments.common.timeout);
-  if (!members) return report(members.error());
-  const auto member = find(*members, arguments.member);
-  if (!member) return report(member.error());
+Outcome<> change_member(Endpoints& endpoints, const Arguments& arguments, rpc::Method<Request, Response> method) {
+  ASSIGN_OR_RETURN(const auto members, list(endpoints, arguments.common.timeout));
+  ASSIGN_OR_RETURN(const auto member, find(members, arguments.member));
   Request request;
-  request.set_id(member->id());
+  request.set_id(member.id());
   constexpr bool kPromotes = std::is_same_v<Request, etcdserverpb::MemberPromoteRequest>;
   const v1::StatusResponse view = view_of(endpoints);
-  const v1::ServerStatus status = status_in(view, member->id());
+  const v1::ServerStatus status = status_in(view, member.id());
   if (kPromotes && status.is_replica() && !status.is_spare() && status.replaced_by().empty()) {
-    return report({kNegativeResult, fmt::format("{} is a replica, which never votes", name_of(*member)),
-                   fmt::format("Make it a spare first: `conclave member set {} --spare`.", name_of(*member))});
+    return failed(kNegativeResult, fmt::format("{} is a replica, which never votes", name_of(member)),
+                  fmt::format("Make it a spare first: `conclave member set {} --spare`.", name_of(member)));
   }
   const auto answer = endpoints.write(method, request);
   if (!answer) {
-    const std::string change = fmt::format("{} member {}", kPromotes ? "promote" : "remove", name_of(*member));
-    return report(explain_refusal(change, answer.error()));
+    const std::string change = fmt::format("{} member {}", kPromotes ? "promote" : "remove", name_of(member));
+    return std::unexpected(explain_refusal(change, answer.error()));
   }
-  warn_of_zone_loss(view, member->id(), kPromotes ? std::optional(status.zone()) : std::nullopt);
+  warn_of_zone_loss(view, member.id(), kPromotes ? std::optional(status.zone()) : std::nullopt);
   if (arguments.json) {
-    print_json(Json::object({{"id", json_hex(member->id())}, {"members", json_array(answer->members(), json_of)}}));
+    print_json(Json::object({{"id", json_hex(member.id())}, {"members", json_array(answer->members(), json_of)}}));
   } else {
-    fmt::print("{} member {} ({:x})\n", kPromotes ? "promoted" : "removed", name_of(*member), member->id());
+    fmt::print("{} member {} ({:x})\n", kPromotes ? "promoted" : "removed", name_of(member), member.id());
   }
-  return kOk;
+  return {};
 }
 
 // Makes a replica a spare, or a spare a replica.
-int set_spare(Endpoints& endpoints, const Arguments& arguments) {
-  if (!arguments.spare && !arguments.replica) return report({kUsage, "give --spare or --replica", ""});
-  if (const auto able = check_upkeep_level(endpoints); !able) return report(able.error());
-  const auto members = list(endpoints, arguments.common.timeout);
-  if (!members) return report(members.error());
-  const auto member = find(*members, arguments.member);
-  if (!member) return report(member.error());
+Outcome<> set_spare(Endpoints& endpoints, const Arguments& arguments) {
+  if (!arguments.spare && !arguments.replica) return failed(kUsage, "give --spare or --replica");
+  RETURN_IF_ERROR(check_upkeep_level(endpoints));
+  ASSIGN_OR_RETURN(const auto members, list(endpoints, arguments.common.timeout));
+  ASSIGN_OR_RETURN(const auto member, find(members, arguments.member));
   v1::SetSpareRequest request;
-  request.set_id(member->id());
+  request.set_id(member.id());
   request.set_is_spare(arguments.spare);
   const auto answer =
       endpoints.ask(rpc::cluster::kSetSpare, request, RetryPolicy::kIdempotentWrite, arguments.common.timeout);
-  if (!answer) return report(explain_refusal("change member " + name_of(*member), answer.error()));
+  if (!answer) return std::unexpected(explain_refusal("change member " + name_of(member), answer.error()));
   if (arguments.json) {
-    print_json(Json::object({{"id", json_hex(member->id())}, {"is_spare", arguments.spare}}));
+    print_json(Json::object({{"id", json_hex(member.id())}, {"is_spare", arguments.spare}}));
   } else {
-    fmt::print("member {} ({:x}) is a {}\n", name_of(*member), member->id(), arguments.spare ? "spare" : "replica");
+    fmt::print("member {} ({:x}) is a {}\n", name_of(member), member.id(), arguments.spare ? "spare" : "replica");
   }
-  return kOk;
+  return {};
 }
 
 // Updates the peer address of a member that has moved. The member's own --join may still have the old address.
-int update(Endpoints& endpoints, const Arguments& arguments) {
-  const auto parsed = server::parse_join(arguments.server_entry);
-  if (!parsed) return report(usage_failure(parsed.error()));
-  if (parsed->size() != 1) return report({kUsage, "one member at a time: NAME=HOST:PORT", ""});
-  const server::JoinEntry& wanted = parsed->front();
-  const auto members = list(endpoints, arguments.common.timeout);
-  if (!members) return report(members.error());
-  const auto member = find(*members, wanted.name);
-  if (!member) return report(member.error());
-  const bool secure = !member->peerurls().empty() && member->peerurls(0).starts_with("https://");
+Outcome<> update(Endpoints& endpoints, const Arguments& arguments) {
+  ASSIGN_OR_RETURN(const auto parsed, outcome_of(server::parse_join(arguments.server_entry), usage_failure));
+  if (parsed.size() != 1) return failed(kUsage, "one member at a time: NAME=HOST:PORT");
+  const server::JoinEntry& wanted = parsed.front();
+  ASSIGN_OR_RETURN(const auto members, list(endpoints, arguments.common.timeout));
+  ASSIGN_OR_RETURN(const auto member, find(members, wanted.name));
+  const bool secure = !member.peerurls().empty() && member.peerurls(0).starts_with("https://");
   etcdserverpb::MemberUpdateRequest request;
-  request.set_id(member->id());
+  request.set_id(member.id());
   request.add_peerurls((secure ? "https://" : "http://") + wanted.address().text());
   const auto answer = endpoints.write(rpc::etcd::cluster::kMemberUpdate, request);
-  if (!answer) return report(explain_refusal("update member " + name_of(*member), answer.error()));
+  if (!answer) return std::unexpected(explain_refusal("update member " + name_of(member), answer.error()));
   if (arguments.json) {
-    print_json(Json::object({{"id", json_hex(member->id())}, {"members", json_array(answer->members(), json_of)}}));
+    print_json(Json::object({{"id", json_hex(member.id())}, {"members", json_array(answer->members(), json_of)}}));
   } else {
-    fmt::print("updated member {} ({:x}): its peer address is {}\n", name_of(*member), member->id(),
+    fmt::print("updated member {} ({:x}): its peer address is {}\n", name_of(member), member.id(),
                wanted.address().text());
   }
-  return kOk;
+  return {};
 }
 
 // ---- The leader ----
@@ -373,8 +362,8 @@ Leader find_leader(Endpoints& endpoints, Duration timeout) {
 }
 
 // Tries to transfer the leadership to each target in turn, until one succeeds.
-int transfer_to_any(Endpoints& endpoints, size_t endpoint, const std::vector<Member>& targets,
-                    const Arguments& arguments) {
+Outcome<> transfer_to_any(Endpoints& endpoints, size_t endpoint, const std::vector<Member>& targets,
+                          const Arguments& arguments) {
   Answer answer;
   for (const Member& target : targets) {
     etcdserverpb::MoveLeaderRequest request;
@@ -387,7 +376,7 @@ int transfer_to_any(Endpoints& endpoints, size_t endpoint, const std::vector<Mem
     } else {
       fmt::print("transferred leadership to {} ({:x})\n", name_of(target), target.id());
     }
-    return kOk;
+    return {};
   }
   Failure failure = endpoints.failure_of(answer);
   if (answer.status.reason == reason::kRequestTimedOut)
@@ -395,56 +384,55 @@ int transfer_to_any(Endpoints& endpoints, size_t endpoint, const std::vector<Mem
         fmt::format("{} did not take over. `conclave status` shows whether it is up.", name_of(targets.back()));
   if (status_in(view_of(endpoints), targets.back().id()).has_permit())
     failure.hint = fmt::format("{} has a permit to stop, so it does not lead.", name_of(targets.back()));
-  return report(explain_refusal("transfer leadership to " + name_of(targets.back()), failure));
+  return std::unexpected(explain_refusal("transfer leadership to " + name_of(targets.back()), failure));
 }
 
-int transfer(Endpoints& endpoints, const Arguments& arguments) {
+Outcome<> transfer(Endpoints& endpoints, const Arguments& arguments) {
   const Duration timeout = arguments.common.timeout;
-  const auto members = list(endpoints, timeout);
-  if (!members) return report(members.error());
+  ASSIGN_OR_RETURN(const auto members, list(endpoints, timeout));
   const Leader leader = find_leader(endpoints, timeout);
-  if (leader.id == 0) return report({kUnavailable, "none of the endpoints has a leader", ""});
+  if (leader.id == 0) return failed(kUnavailable, "none of the endpoints has a leader");
   std::vector<Member> targets;
   if (!arguments.member.empty()) {
-    const auto target = find(*members, arguments.member);
-    if (!target) return report(target.error());
-    if (target->islearner())
-      return report({kNegativeResult, fmt::format("{} does not vote, so it cannot lead", name_of(*target)), ""});
-    targets.push_back(*target);
+    ASSIGN_OR_RETURN(const auto target, find(members, arguments.member));
+    if (target.islearner())
+      return failed(kNegativeResult, fmt::format("{} does not vote, so it cannot lead", name_of(target)));
+    targets.push_back(target);
   } else {
-    for (const Member& member : members->members()) {
+    for (const Member& member : members.members()) {
       if (member.id() != leader.id && !member.islearner()) targets.push_back(member);
     }
   }
-  if (targets.empty()) return report({kNegativeResult, "there is no other voter", ""});
+  if (targets.empty()) return failed(kNegativeResult, "there is no other voter");
   if (leader.endpoint) return transfer_to_any(endpoints, *leader.endpoint, targets, arguments);
   // The leader is not among the endpoints, so use its advertised client URL.
-  for (const Member& member : members->members()) {
+  for (const Member& member : members.members()) {
     if (member.id() != leader.id || member.clienturls().empty()) continue;
     const bool is_secure = member.clienturls(0).starts_with("https://");
     if (endpoints.at(0).tls && !is_secure) {
-      return report({kUnavailable, "the leader is not among the endpoints, and advertises an address without TLS",
-                     "Add the leader to --endpoints."});
+      return failed(kUnavailable, "the leader is not among the endpoints, and advertises an address without TLS",
+                    "Add the leader to --endpoints.");
     }
-    auto found = load_endpoints(member.clienturls(0), is_secure ? tls_files(arguments.common) : net::TlsFiles());
-    if (!found) return report(usage_failure(found.error()));
-    found->front().credentials = arguments.common.credentials;
-    Endpoints at_leader(std::move(*found));
+    ASSIGN_OR_RETURN(auto found, outcome_of(load_endpoints(member.clienturls(0),
+                                                           is_secure ? tls_files(arguments.common) : net::TlsFiles()),
+                                            usage_failure));
+    found.front().credentials = arguments.common.credentials;
+    Endpoints at_leader(std::move(found));
     return transfer_to_any(at_leader, 0, targets, arguments);
   }
-  return report({kUnavailable, "the leader is not among the endpoints, and its address is unknown", ""});
+  return failed(kUnavailable, "the leader is not among the endpoints, and its address is unknown");
 }
 
-using SubcommandHandler = int (*)(Endpoints&, const Arguments&);
+using SubcommandHandler = Outcome<> (*)(Endpoints&, const Arguments&);
 
 Command add_member_subcommand(const Command& parent, const char* name, const char* text,
                               const std::shared_ptr<Arguments>& arguments, SubcommandHandler run) {
   const Command verb = parent.add_subcommand(name, text);
   add_connection_flags(verb, arguments->common);
   add_output_flag(verb, arguments->json);
-  verb.on_run([arguments, run] {
-    auto endpoints = open_endpoints(arguments->common);
-    return endpoints ? run(*endpoints, *arguments) : report(endpoints.error());
+  verb.on_run([arguments, run]() -> Outcome<> {
+    ASSIGN_OR_RETURN(Endpoints endpoints, open_endpoints(arguments->common));
+    return run(endpoints, *arguments);
   });
   return verb;
 }

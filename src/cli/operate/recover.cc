@@ -23,14 +23,14 @@ struct PlanArguments {
   bool json = false;
 };
 
-int fail_with(const Error& error) {
+Failure recovery_failure(const Error& error) {
   ExitCode code = kLocalIo;
   if (error.code == ErrorCode::kInvalidArgument) code = kUsage;
   if (error.code == ErrorCode::kNotFound || error.code == ErrorCode::kMalformed ||
       error.code == ErrorCode::kUnreadable) {
     code = kNegativeResult;
   }
-  return report(Failure{.code = code, .message = error.message});
+  return {.code = code, .message = error.message};
 }
 
 void print_warning(const std::string& text) {
@@ -90,7 +90,7 @@ Json json_of(const server::RecoveryPlan& plan) {
                        {"complete", plan.complete}});
 }
 
-int run_plan(const PlanArguments& arguments) {
+Outcome<> run_plan(const PlanArguments& arguments) {
   std::vector<server::Survivor> survivors;
   for (const std::string& directory : arguments.directories) {
     auto survivor = server::inspect_survivor(directory);
@@ -99,38 +99,35 @@ int run_plan(const PlanArguments& arguments) {
       print_progress(survivor.error().message);
       continue;
     }
-    if (!survivor) return fail_with(survivor.error());
+    if (!survivor) return std::unexpected(recovery_failure(survivor.error()));
     survivors.push_back(std::move(*survivor));
   }
   if (survivors.empty())
-    return report({kNegativeResult, "no directory holds any data", "Use `conclave snapshot restore`."});
-  const auto plan = server::plan_recovery(std::move(survivors));
-  if (!plan) return fail_with(plan.error());
-  for (const server::Survivor& survivor : plan->survivors)
+    return failed(kNegativeResult, "no directory holds any data", "Use `conclave snapshot restore`.");
+  ASSIGN_OR_RETURN(const auto plan, outcome_of(server::plan_recovery(std::move(survivors)), recovery_failure));
+  for (const server::Survivor& survivor : plan.survivors)
     std::ranges::for_each(warnings_about(survivor), print_warning);
   if (arguments.json) {
-    print_json(json_of(*plan));
+    print_json(json_of(plan));
   } else {
-    print_table(*plan);
+    print_table(plan);
   }
-  return kOk;
+  return {};
 }
 
-int run_apply(server::RecoverOptions options) {
+Outcome<> run_apply(server::RecoverOptions options) {
   options.warn = print_warning;
-  const auto outcome = server::recover(options);
-  if (!outcome) return fail_with(outcome.error());
+  ASSIGN_OR_RETURN(const auto outcome, outcome_of(server::recover(options), recovery_failure));
   fmt::print(
       "{}: server '{}' of the new cluster {:x}, with the state after entry {}; last revision {}, new revisions start "
       "above {}, older ones are compacted\n",
-      options.data, options.name, outcome->cluster.value(), outcome->index, outcome->revision_before,
-      outcome->revision);
+      options.data, options.name, outcome.cluster.value(), outcome.index, outcome.revision_before, outcome.revision);
   std::fflush(stdout);
   print_progress(
       server::parse_join(options.join)->size() == 1
           ? "start it with the same --join"
           : "create the other servers' directories from the same source, then start them all with the same --join");
-  return kOk;
+  return {};
 }
 
 }  // namespace

@@ -64,14 +64,12 @@ void print(const v1::SettingsResponse& answer, bool json) {
 }
 
 template <class Request>
-int call_and_print(const Arguments& arguments, rpc::Method<Request, v1::SettingsResponse> method,
-                   const Request& request, RetryPolicy retry_policy) {
-  auto endpoints = open_endpoints(arguments.common);
-  if (!endpoints) return report(endpoints.error());
-  const auto answer = endpoints->ask(method, request, retry_policy, arguments.common.timeout);
-  if (!answer) return report(answer.error());
-  print(*answer, arguments.json);
-  return kOk;
+Outcome<> call_and_print(const Arguments& arguments, rpc::Method<Request, v1::SettingsResponse> method,
+                         const Request& request, RetryPolicy retry_policy) {
+  ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments.common));
+  ASSIGN_OR_RETURN(const auto answer, endpoints.ask(method, request, retry_policy, arguments.common.timeout));
+  print(answer, arguments.json);
+  return {};
 }
 
 void add_common_flags(const Command& verb, const std::shared_ptr<Arguments>& arguments) {
@@ -119,9 +117,9 @@ void add_setting(const Command& top) {
   add_common_flags(timeout, arguments);
   add_duration_flag(timeout, "DURATION", arguments->duration, "from 100ms to 10s; doctor recommends a value");
   timeout.require("DURATION");
-  timeout.on_run([arguments] {
+  timeout.on_run([arguments]() -> Outcome<> {
     if (arguments->duration < std::chrono::milliseconds(100) || arguments->duration > std::chrono::seconds(10))
-      return report({kUsage, "the election timeout must be from 100ms to 10s", ""});
+      return failed(kUsage, "the election timeout must be from 100ms to 10s");
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_election_timeout_ms(static_cast<uint32_t>(to_milliseconds(arguments->duration)));
     return call_and_print(*arguments, rpc::cluster::kChangeSettings, request, RetryPolicy::kIdempotentWrite);
@@ -131,12 +129,11 @@ void add_setting(const Command& top) {
   add_common_flags(replace, arguments);
   add_time_limit_flag(replace, "DURATION", arguments->duration, Duration::zero(), "at least 5s, or none");
   replace.require("DURATION");
-  replace.on_run([arguments] {
+  replace.on_run([arguments]() -> Outcome<> {
     if (arguments->duration > Duration::zero() && arguments->duration < std::chrono::seconds(5))
-      return report({kUsage, "replace-after must be at least 5s, or none", ""});
-    auto endpoints = open_endpoints(arguments->common);
-    if (!endpoints) return report(endpoints.error());
-    if (const auto able = check_upkeep_level(*endpoints); !able) return report(able.error());
+      return failed(kUsage, "replace-after must be at least 5s, or none");
+    ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments->common));
+    RETURN_IF_ERROR(check_upkeep_level(endpoints));
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_replace_after_ms(to_milliseconds(arguments->duration));
     return call_and_print(*arguments, rpc::cluster::kChangeSettings, request, RetryPolicy::kIdempotentWrite);

@@ -34,10 +34,10 @@ struct Arguments {
   bool json = false;
 };
 
-int fail_with(const Error& error) {
-  if (error.code == ErrorCode::kInvalidArgument) return report(usage_failure(error));
-  return report({error.code == ErrorCode::kMalformed || error.code == ErrorCode::kVersion ? kNegativeResult : kLocalIo,
-                 error.message, ""});
+Failure snapshot_failure(const Error& error) {
+  if (error.code == ErrorCode::kInvalidArgument) return usage_failure(error);
+  return {error.code == ErrorCode::kMalformed || error.code == ErrorCode::kVersion ? kNegativeResult : kLocalIo,
+          error.message, ""};
 }
 
 // Writes a server's snapshot to the output. run() is called on the command's thread, and the rest on the loop's.
@@ -164,36 +164,34 @@ Outcome<> save(const Arguments& arguments) {
   return {};
 }
 
-int verify(const Arguments& arguments) {
-  const auto saved = server::verify_snapshot_file(arguments.file);
-  if (!saved) return fail_with(saved.error());
+Outcome<> verify(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(const auto saved, outcome_of(server::verify_snapshot_file(arguments.file), snapshot_failure));
   if (arguments.json) {
-    print_json(Json::object({{"revision", json_number(saved->revision)},
-                             {"keys", json_number(saved->keys)},
-                             {"leases", json_number(saved->leases)},
-                             {"sessions", json_number(saved->sessions)}}));
+    print_json(Json::object({{"revision", json_number(saved.revision)},
+                             {"keys", json_number(saved.keys)},
+                             {"leases", json_number(saved.leases)},
+                             {"sessions", json_number(saved.sessions)}}));
   } else {
-    fmt::print("{} is valid: revision {}, {}, {}, {}\n", server::snapshot_file_name(arguments.file), saved->revision,
-               format_count(saved->keys, "key"), format_count(saved->leases, "lease"),
-               format_count(saved->sessions, "session"));
+    fmt::print("{} is valid: revision {}, {}, {}, {}\n", server::snapshot_file_name(arguments.file), saved.revision,
+               format_count(saved.keys, "key"), format_count(saved.leases, "lease"),
+               format_count(saved.sessions, "session"));
   }
-  return kOk;
+  return {};
 }
 
-int run_restore(const server::RestoreOptions& options) {
-  const auto begun = server::restore(options);
-  if (!begun) return fail_with(begun.error());
+Outcome<> run_restore(const server::RestoreOptions& options) {
+  ASSIGN_OR_RETURN(const auto begun, outcome_of(server::restore(options), snapshot_failure));
   fmt::print(
       "{}: server '{}' of the new cluster {:x}; last revision {}, new revisions start above {}, older ones are "
       "compacted\n",
-      options.data, options.name, begun->cluster.value(), begun->revision_before, begun->revision);
+      options.data, options.name, begun.cluster.value(), begun.revision_before, begun.revision);
   std::fflush(stdout);
   print_progress(
       options.join.empty() ? fmt::format("start it: conclave start --name {} --data {}", options.name, options.data)
       : server::parse_join(options.join)->size() == 1
           ? "start it with the same --join"
           : "create the other servers' directories from the same file, then start them all with the same --join");
-  return kOk;
+  return {};
 }
 
 }  // namespace
@@ -205,7 +203,7 @@ void add_snapshot(const Command& top) {
   Command verb = snapshot.add_subcommand("save", "save the state of a running cluster to a file");
   add_connection_flags(verb, arguments->common);
   verb.add_required("FILE", arguments->file, "the file to write, or - for standard output");
-  verb.on_run([arguments] { return exit_code_of(save(*arguments)); });
+  verb.on_run([arguments] { return save(*arguments); });
 
   verb = snapshot.add_subcommand("verify", "verify a snapshot file and summarize its contents");
   verb.add_required("FILE", arguments->file, "a backup, or a file from `etcdctl snapshot save`; - for standard input");

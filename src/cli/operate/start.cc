@@ -46,10 +46,6 @@ struct StartOptions {
   uint64_t backup_keep = 0;
 };
 
-int exit_code_of(const Error& error) {
-  return error.code == ErrorCode::kInvalidArgument || error.code == ErrorCode::kNotFound ? kUsage : kLocalIo;
-}
-
 // The host name of a new machine or container may take this long to appear in DNS.
 constexpr int kResolveTimeoutSeconds = 30;
 
@@ -68,9 +64,10 @@ Result<std::unique_ptr<server::Server>> start_when_host_resolves(const server::S
   }
 }
 
-int report(const Error& error) {
+// A server reports through its log, which may be in JSON.
+Outcome<> cannot_start(const Error& error) {
   server::log_notice(server::LogLevel::kError, "cannot_start", "cannot start: " + error.message);
-  return exit_code_of(error);
+  return exit_with(error.code == ErrorCode::kInvalidArgument || error.code == ErrorCode::kNotFound ? kUsage : kLocalIo);
 }
 
 server::LogLevel log_level_of(const StartOptions& options) {
@@ -183,7 +180,8 @@ void start_signal_thread(server::Server& server, const ConfigReloader& configura
   }).detach();
 }
 
-int run(const StartOptions& options, const ConfigReloader& configuration, const std::vector<std::string>& warnings) {
+Outcome<> run(const StartOptions& options, const ConfigReloader& configuration,
+              const std::vector<std::string>& warnings) {
   // Block the signals before starting any thread, so that all threads inherit the mask.
   sigset_t signals;
   sigemptyset(&signals);
@@ -200,12 +198,12 @@ int run(const StartOptions& options, const ConfigReloader& configuration, const 
   for (const std::string& line : explain_etcd_variables())
     server::log_notice(server::LogLevel::kWarning, "unknown_variable", escape_controls(line));
   const auto wanted = server_options(options);
-  if (!wanted) return report(wanted.error());
+  if (!wanted) return cannot_start(wanted.error());
   if (const auto doubt = server::doubt_about_backup_directory(wanted->backups.directory, wanted->data))
     server::log_notice(server::LogLevel::kWarning, "backup_dir_doubtful", escape_controls(*doubt));
 
   auto server = start_when_host_resolves(*wanted, signals);
-  if (!server) return report(server.error());
+  if (!server) return cannot_start(server.error());
   const server::ReadyInfo info = (*server)->info();
   if (info.is_single_node) {
     server::log_notice(server::LogLevel::kInfo, "single_node",
@@ -219,7 +217,7 @@ int run(const StartOptions& options, const ConfigReloader& configuration, const 
   (*server)->run();
   // Leak the server, because the signal thread still refers to it.
   [[maybe_unused]] const server::Server* kept = server->release();
-  return kOk;
+  return {};
 }
 
 // Each option can also be set in the environment or the configuration file (cli/framework/config.h).
@@ -400,8 +398,7 @@ void add_start(const Command& top) {
     print(resolve_settings(show, get_environment_variable), *display_value);
     // The settings come first, because they tell where a refused value is from.
     std::fflush(stdout);
-    const Status checked = check_values(display_value->start);
-    return checked ? int{kOk} : cli::report(usage_failure(checked.error()));
+    return outcome_of(check_values(display_value->start), usage_failure);
   });
 }
 

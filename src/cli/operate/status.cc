@@ -268,19 +268,17 @@ Outcome<Frame> render_frame(Endpoints& endpoints, const Arguments& arguments, bo
                view ? fingerprint_of(*view) : quorum_line(overview)};
 }
 
-int run(const Arguments& arguments) {
-  auto endpoints = open_endpoints(arguments.common);
-  if (!endpoints) return report(endpoints.error());
+Outcome<> run(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments.common));
   bool is_available = false;
-  const auto next_frame = [&] { return render_frame(*endpoints, arguments, is_available); };
+  const auto next_frame = [&] { return render_frame(endpoints, arguments, is_available); };
   if (arguments.watches) {
-    endpoints->follow_cluster();
+    endpoints.follow_cluster();
     return watch_frames(next_frame, arguments.json);
   }
-  const Outcome<Frame> frame = next_frame();
-  if (!frame) return report(frame.error());
-  fmt::print("{}", frame->text);
-  return is_available ? kOk : kUnavailable;
+  ASSIGN_OR_RETURN(const Frame frame, next_frame());
+  fmt::print("{}", frame.text);
+  return exit_with(is_available ? kOk : kUnavailable);
 }
 
 }  // namespace

@@ -125,18 +125,16 @@ class TopScreen {
   Instant last_time_;
 };
 
-int run(const Arguments& arguments) {
-  Outcome<Endpoints> cluster = open_endpoints(arguments.common);
-  if (!cluster) return report(cluster.error());
-  TopScreen top(*cluster);
+Outcome<> run(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(Endpoints cluster, open_endpoints(arguments.common));
+  TopScreen top(cluster);
   if (!arguments.once && can_redraw()) {
-    cluster->follow_cluster();
+    cluster.follow_cluster();
     return watch_frames([&] { return top.render_frame(); }, false);
   }
-  const Outcome<Frame> frame = top.render_frame();
-  if (!frame) return report(frame.error());
-  fmt::print("{}", frame->text);
-  return kOk;
+  ASSIGN_OR_RETURN(const Frame frame, top.render_frame());
+  fmt::print("{}", frame.text);
+  return {};
 }
 
 }  // namespace

@@ -52,13 +52,13 @@ bool can_redraw() {
   return ::isatty(STDOUT_FILENO) == 1 && terminal != nullptr && std::string_view(terminal) != "dumb";
 }
 
-int watch_frames(const std::function<Outcome<Frame>()>& render_frame, bool is_machine_readable) {
+Outcome<> watch_frames(const std::function<Outcome<Frame>()>& render_frame, bool is_machine_readable) {
   const bool redraws = !is_machine_readable && can_redraw();
   std::optional<std::string> last;
   do {
     const Outcome<Frame> frame = render_frame();
     // A failure at the start more likely means wrong endpoints than an outage.
-    if (!frame && (!last || frame.error().code != kUnavailable)) return report(frame.error());
+    if (!frame && (!last || frame.error().code != kUnavailable)) return std::unexpected(frame.error());
     const std::string text = frame ? frame->text : escape_controls(frame.error().message) + '\n';
     const std::string state = frame && !frame->fingerprint.empty() ? frame->fingerprint : text;
     std::string output;
@@ -72,7 +72,7 @@ int watch_frames(const std::function<Outcome<Frame>()>& render_frame, bool is_ma
     last = state;
     std::fwrite(output.data(), 1, output.size(), stdout);
   } while (std::fflush(stdout) == 0 && wait_for_next_frame());
-  return kOk;
+  return {};
 }
 
 }  // namespace conclave::cli

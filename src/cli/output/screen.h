@@ -17,8 +17,8 @@ struct Frame {
 
 // Calls `render_frame` every second and prints the result, until a signal ends the process. A terminal is redrawn in
 // place, unless `is_machine_readable` is set. If the cluster becomes unavailable, it prints the error and keeps trying.
-// Any other failure ends the loop, and its exit code is returned.
-[[nodiscard]] int watch_frames(const std::function<Outcome<Frame>()>& render_frame, bool is_machine_readable);
+// Any other failure ends the loop, and is returned.
+[[nodiscard]] Outcome<> watch_frames(const std::function<Outcome<Frame>()>& render_frame, bool is_machine_readable);
 // Returns whether standard output is a terminal that can be redrawn.
 [[nodiscard]] bool can_redraw();
 

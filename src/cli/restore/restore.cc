@@ -174,7 +174,7 @@ void add_kv_restore(const Command& kv) {
                      "also restore tasks, dead letters and once-per records, and pause their queues");
   command.add_switch("--yes", arguments->skips_confirmation, "do not ask for confirmation");
   add_output_flag(command, arguments->json);
-  command.on_run([arguments] { return exit_code_of(restore_keys(*arguments)); });
+  command.on_run([arguments] { return restore_keys(*arguments); });
 }
 
 }  // namespace conclave::cli
