@@ -49,4 +49,17 @@ std::string describe_unserved(v1::Unserved why) {
   }
 }
 
+std::string describe_item(const std::string& worker, const std::string& next, v1::Unserved why, bool is_late) {
+  std::string state = worker.empty() ? describe_unserved(why) : "owned";
+  if (!next.empty()) state = next == "-" ? "recalled" : "moving to " + next;
+  return is_late ? state + ", for more than a minute" : state;
+}
+
+const char* describe_worker(WorkerState state, const char* otherwise) {
+  if (state.has_left) return "left";
+  if (state.is_set_aside) return "set aside";
+  if (state.lacks_permission) return "no permission";
+  return state.is_drained ? "drained" : otherwise;
+}
+
 }  // namespace conclave::diagnosis

@@ -233,9 +233,7 @@ Row pool_row(const v1::PoolDescription& pool) {
 }
 
 Row item_row(const v1::PoolItem& item) {
-  std::string state = item.worker().empty() ? diagnosis::describe_unserved(item.why()) : "owned";
-  if (!item.next().empty()) state = item.next() == "-" ? "recalled" : "moving to " + item.next();
-  if (item.late()) state += ", for more than a minute";
+  const std::string state = diagnosis::describe_item(item.worker(), item.next(), item.why(), item.late());
   return {text_field("item", item.item()), text_field("worker", item.worker()),
           token_field(item.token()),       age_field(item.age_ms(), item.age_at_least()),
           text_field("state", state),      only_in_json(number_field("weight", std::max<uint32_t>(item.weight(), 1)))};
@@ -264,12 +262,15 @@ Outcome<Listing> query_pool(Endpoints& cluster, const std::string& name, const Q
   const RemainingTtls times(cluster, std::move(leases));
   Section workers{.name = "workers"};
   for (const v1::WorkerDescription& worker : pool.workers()) {
-    const char* state = worker.lacks_permission() ? "no permission" : worker.is_drained() ? "drained" : "serving";
-    if (std::ranges::count(pool.set_aside(), worker.session(), &v1::WorkerTrouble::session) > 0) state = "set aside";
+    const diagnosis::WorkerState state{
+        .has_left = worker.has_left(),
+        .is_set_aside = std::ranges::count(pool.set_aside(), worker.session(), &v1::WorkerTrouble::session) > 0,
+        .lacks_permission = worker.lacks_permission(),
+        .is_drained = worker.is_drained()};
     workers.rows.push_back({text_field("worker", worker.name()), number_field("items", worker.items()),
                             number_field("capacity", worker.capacity()), number_field("weight", worker.weight()),
                             times.field(worker.session()), id_field("session", worker.session()),
-                            text_field("state", worker.has_left() ? "left" : state),
+                            text_field("state", diagnosis::describe_worker(state, "serving")),
                             only_in_json(number_field("load", worker.load()))});
   }
   Listing listing{.summary = pool_row(pool), .sections = {std::move(workers), section_of("items", items, item_row)}};

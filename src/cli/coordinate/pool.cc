@@ -181,12 +181,20 @@ Outcome<> run_retry(const Arguments& arguments) {
   return {};
 }
 
+// Says why a worker gets no items. It is empty if the worker does.
+std::string note_on(const client::PoolDescription& pool, const client::PoolWorker& worker) {
+  return diagnosis::describe_worker(
+      {.has_left = worker.has_left,
+       .is_set_aside = std::ranges::count(pool.set_aside, worker.session, &client::WorkerTrouble::session) > 0,
+       .lacks_permission = worker.lacks_permission,
+       .is_drained = worker.is_drained},
+      "");
+}
+
 void warn_if_room_is_short(const client::PoolDescription& pool, const std::string& drained) {
   int64_t room = 0;
   for (const client::PoolWorker& worker : pool.workers) {
-    const bool is_set_aside = std::ranges::count(pool.set_aside, worker.session, &client::WorkerTrouble::session) > 0;
-    if (worker.name != drained && !worker.is_drained && !worker.has_left && !worker.lacks_permission && !is_set_aside)
-      room += worker.capacity;
+    if (worker.name != drained && note_on(pool, worker).empty()) room += worker.capacity;
   }
   if (room < pool.items) {
     print_progress(fmt::format("warning: the healthy workers that remain have room for {} of {}; --undo ends the drain",
@@ -209,21 +217,6 @@ Outcome<> run_drain(const Arguments& arguments) {
 }
 
 // ---- status ----
-
-// Explains a reason from pool.proto in words.
-std::string reason_text(const std::string& reason) {
-  static const std::map<std::string, std::string> texts{
-      {"NO_WORKERS", "no worker serves the pool"},
-      {"NO_ROOM", "all workers are full, drained or set aside"},
-      {"BEING_PLACED", "being assigned"},
-      {"DELAYED", "its worker was lost; waiting for the pool's delay"},
-      {"KEPT", "reserved for its previous worker (--rejoin or --keep)"},
-      {"HELD_BACK", "held back: three times in a row, its worker failed it or was lost within a minute"},
-      {"NOT_SERVABLE", "its name is not UTF-8 or is too long, or the pool has more than 100,000 items"},
-      {"BEING_LOOKED_AT", "the server is still loading the pool"}};
-  const auto found = texts.find(reason);
-  return found == texts.end() ? reason : found->second;
-}
 
 Json worker_json(const client::PoolWorker& worker) {
   return Json::object({json_bytes("name", worker.name),
@@ -300,16 +293,12 @@ void print_workers(const client::PoolDescription& pool) {
   Table table = has_weights ? Table({"WORKER", ">ITEMS", ">LOAD", ">RECALLED", ">CAPACITY", ">WEIGHT", ""})
                             : Table({"WORKER", ">ITEMS", ">RECALLED", ">CAPACITY", ">WEIGHT", ""});
   for (const client::PoolWorker& worker : pool.workers) {
-    std::string note = worker.is_drained ? "drained" : "";
-    if (std::ranges::count(pool.set_aside, worker.session, &client::WorkerTrouble::session) > 0) note = "set aside";
-    if (worker.lacks_permission) note = "no permission";
-    if (worker.has_left) note = "left, but still has items";
     std::vector<std::string> row{worker.name,
                                  fmt::format("{}", worker.items),
                                  fmt::format("{}", worker.asked_back),
                                  worker.has_left ? "-" : fmt::format("{}", worker.capacity),
                                  fmt::format("{}", worker.weight),
-                                 note};
+                                 note_on(pool, worker)};
     if (has_weights) row.insert(row.begin() + 2, fmt::format("{}", worker.load));
     table.add(std::move(row));
   }
@@ -341,11 +330,11 @@ Outcome<> run_status(const Arguments& arguments) {
   const bool is_staffed = !std::ranges::all_of(pool.workers, &client::PoolWorker::has_left);
   Table table({"ITEM", "WORKER", "WHY"});
   for (const client::PoolItemStanding& item : items) {
-    std::string why = item.worker.empty() ? reason_text(item.reason) : fmt::format("moving to {}", item.next);
-    if (item.reason == "NO_WORKERS" && is_staffed) why = diagnosis::kWorkersLackPermission;
-    if (item.next == "-") why = "recalled";
+    v1::Unserved reason{};
+    v1::Unserved_Parse(item.reason, &reason);
+    std::string why = diagnosis::describe_item(item.worker, item.next, reason, item.is_late);
+    if (reason == v1::NO_WORKERS && is_staffed) why = diagnosis::kWorkersLackPermission;
     if (item.left.count() > 0) why += fmt::format(", for {} more", describe(item.left));
-    if (item.is_late) why += ", for more than a minute: the worker has not released it";
     table.add({item.name, item.worker.empty() ? "-" : item.worker, why});
   }
   fmt::print("\n{}", table.text());
