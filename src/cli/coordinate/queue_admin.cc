@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "base/key_layout.h"
 #include "cli/coordinate/queue_verbs.h"
 #include "conclave/reasons.h"
 #include "text/durations.h"
@@ -162,8 +163,9 @@ Outcome<> run_purge(const Arguments& arguments, client::Client& client) {
       return {};
     }
   }
-  ASSIGN_OR_RETURN(const auto purged,
-                   outcome_of(client.purge_queue(arguments.dead ? arguments.queue + ".dead" : arguments.queue)));
+  ASSIGN_OR_RETURN(
+      const auto purged,
+      outcome_of(client.purge_queue(arguments.dead ? arguments.queue + std::string(kDeadSide) : arguments.queue)));
   fmt::print("deleted {}{}\n", format_count(purged.tasks, arguments.dead ? "dead task" : "task"),
              purged.running == 0 ? "" : "; kept " + format_count(purged.running, "running task"));
   return {};

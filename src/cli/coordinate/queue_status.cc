@@ -4,6 +4,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "cli/calls/cluster_queries.h"
 #include "cli/coordinate/queue_verbs.h"
 #include "cli/coordinate/worker_troubles.h"
@@ -100,7 +101,8 @@ Outcome<> run_status(const Arguments& arguments, client::Client& client) {
   // If it has none, the keys there may be another namespace's.
   std::vector<client::TaskDescription> dead;
   if (queue.dead > 0) {
-    ASSIGN_OR_RETURN(dead, outcome_of(client.queue_tasks(arguments.queue + ".dead", kDeadTasksShownMax)));
+    ASSIGN_OR_RETURN(dead,
+                     outcome_of(client.queue_tasks(arguments.queue + std::string(kDeadSide), kDeadTasksShownMax)));
   }
   const bool is_healthy = queue.dead == 0 && (queue.waiting == 0 || queue.workers > 0 || is_paused(queue));
   if (arguments.json) {

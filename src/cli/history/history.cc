@@ -10,6 +10,7 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
+#include "base/key_layout.h"
 #include "cli/calls/with_client.h"
 #include "cli/framework/commands.h"
 #include "cli/framework/common.h"
@@ -215,7 +216,7 @@ class HistoryReader {
 
   [[nodiscard]] std::string describe_no_match(const v1::TimelinePage& page) const {
     if (!printed_gaps_.empty()) return "nothing matches, but the history has gaps";
-    if (query_.name().ends_with(".dead") || query_.name().contains(".dead/") || query_.prefix().contains(".dead")) {
+    if ((query_.name() + "/").contains(std::string(kDeadSide) + "/") || query_.prefix().contains(kDeadSide)) {
       return "nothing matches; a dead task is recorded under the name of its own queue, without .dead";
     }
     if (page.partial()) return "nothing matches among the records that you may see";

@@ -7,6 +7,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "base/reasons.h"
 
 namespace conclave::cli {
@@ -16,7 +17,6 @@ using etcdserverpb::Compare;
 using etcdserverpb::TxnRequest;
 using etcdserverpb::TxnResponse;
 
-constexpr std::string_view kReservedPrefix = "/.conclave/";
 // A server accepts 128 operations and 1.5 MiB in a request. These limits leave room for updating the marker.
 constexpr int kTxnOperationsMax = 120;
 constexpr size_t kTxnBytesMax = (size_t{3} << 19) - 4096;
@@ -102,7 +102,7 @@ Outcome<> ImportWriter::restart() {
 }
 
 Outcome<> ImportWriter::put(mvccpb::KeyValue kv, int64_t source_revision) {
-  if (kv.key().starts_with(kReservedPrefix) || kv.key() == marker_key_) {
+  if (kv.key().starts_with(kReservedKeyPrefix) || kv.key() == marker_key_) {
     return failed(kNegativeResult, fmt::format("the source has the key '{}', which Conclave reserves", kv.key()),
                   "Delete it there. To copy a Conclave cluster, use `conclave snapshot`.");
   }

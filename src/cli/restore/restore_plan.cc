@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 #include <google/protobuf/util/json_util.h>
 
+#include "base/key_layout.h"
 #include "cli/namespace/old_move.h"
 #include "conclave/v1/namespaces.pb.h"
 #include "server/recovery/empty_cluster.h"
@@ -13,8 +14,6 @@
 namespace conclave::cli {
 namespace {
 
-constexpr std::string_view kPoolDeclarationPrefix = "/.conclave/pools/";
-constexpr std::string_view kOncePerRecordSuffix = ".once/last";
 // A task shares its transaction with the progress key and the queue's declaration.
 constexpr size_t kBytesBesideATask = size_t{32} << 10;
 // Only Queues.EnqueueMany writes a task together with its delay, and this is its limit.
@@ -71,7 +70,8 @@ class RestorePlanner {
       if (++count % 1000 == 0) calls_.show_progress(fmt::format("compared {} keys", count));
       PlannedKey* const key = find_planned_key(plan_, live.key());
       if (key == nullptr) {
-        if (!belongs_to_a_command(live.key()) && !live.key().starts_with("/.conclave/")) ++plan_.keys_only_in_cluster;
+        if (!belongs_to_a_command(live.key()) && !live.key().starts_with(kReservedKeyPrefix))
+          ++plan_.keys_only_in_cluster;
         return;
       }
       key->create_revision = live.create_revision();
@@ -92,11 +92,11 @@ class RestorePlanner {
     }
     const auto note = [this](const mvccpb::KeyValue& declaration) {
       const std::string& key = declaration.key();
-      if (key.starts_with(kPoolDeclarationPrefix)) pools_.insert(key.substr(kPoolDeclarationPrefix.size()));
-      if (key.starts_with(kQueueDeclarationPrefix))
-        queues_[key.substr(kQueueDeclarationPrefix.size())] = settings_in_declaration(declaration);
+      if (key.starts_with(kPoolKeyPrefix)) pools_.insert(key.substr(kPoolKeyPrefix.size()));
+      if (key.starts_with(kQueueKeyPrefix))
+        queues_[key.substr(kQueueKeyPrefix.size())] = settings_in_declaration(declaration);
     };
-    for (const std::string_view kind : {kQueueDeclarationPrefix, kPoolDeclarationPrefix}) {
+    for (const std::string_view kind : {kQueueKeyPrefix, kPoolKeyPrefix}) {
       RETURN_IF_ERROR(calls_.for_each_key(std::string(kind) + prefix, note));
       for (const std::string& name : shorter_names) {
         ASSIGN_OR_RETURN(const Answer answer, calls_.try_get(std::string(kind) + name));
@@ -143,7 +143,7 @@ class RestorePlanner {
     if (is_queue(server::queue_of_dead_letters(key.parent)) && !saved_.pools.contains(key.parent))
       return Kind::kDeadLetter;
     if (is_queue(key.parent)) return Kind::kTask;
-    if (key.key.ends_with(kOncePerRecordSuffix)) return Kind::kOncePerRecord;
+    if (key.key.ends_with(kPeriodRecordSuffix)) return Kind::kOncePerRecord;
     return is_item ? Kind::kItem : Kind::kKey;
   }
 

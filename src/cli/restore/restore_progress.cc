@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "base/base64.h"
+#include "base/key_layout.h"
 #include "base/reasons.h"
 
 namespace conclave::cli {
@@ -102,7 +103,7 @@ std::string restore_progress_key(uint64_t backup_id, const std::string& queue) {
 }
 
 std::string declaration_key_of(const std::string& queue) {
-  return std::string(kQueueDeclarationPrefix) + queue;
+  return std::string(kQueueKeyPrefix) + queue;
 }
 
 Outcome<RestoreProgress> decode_restore_progress(const mvccpb::KeyValue& stored) {

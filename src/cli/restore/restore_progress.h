@@ -14,7 +14,6 @@
 namespace conclave::cli {
 
 inline constexpr std::string_view kRestoreProgressPrefix = "/conclave-restore/";
-inline constexpr std::string_view kQueueDeclarationPrefix = "/.conclave/queues/";
 
 // A task's place in the order of its queue, as the backup has it.
 struct TaskPlace {
