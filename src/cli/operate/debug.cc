@@ -11,6 +11,7 @@
 
 #include "cli/calls/cluster_queries.h"
 #include "cli/framework/commands.h"
+#include "cli/history/typed_times.h"
 #include "cli/operate/archive.h"
 #include "cli/operate/diagnosis.h"
 #include "cli/output/json.h"
@@ -49,8 +50,8 @@ void redact(Row& row) {
 std::string log_text(const v1::LogResponse& log) {
   std::string text;
   for (const v1::LogLine& line : log.lines()) {
-    std::string entry = fmt::format("{:%FT%T}.{:03}Z {} {}: {}", fmt::gmtime(line.time_ms() / 1000),
-                                    line.time_ms() % 1000, line.level(), line.event(), strip_command_line(line.text()));
+    std::string entry = fmt::format("{} {} {}: {}", format_utc_time(line.time_ms()), line.level(), line.event(),
+                                    strip_command_line(line.text()));
     for (const v1::LogField& field : line.fields()) {
       entry += fmt::format(" {}={}", field.name(), strip_command_line(field.value()));
     }

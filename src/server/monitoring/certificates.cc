@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
-#include <fmt/chrono.h>
 #include <fmt/format.h>
 
+#include "calendar/time_zone.h"
 #include "server/log/log.h"
 #include "server/monitoring/findings.h"
 
@@ -19,9 +19,7 @@ void CertificateMonitor::set(std::string_view port, const net::TlsContext& conte
 
 void CertificateMonitor::log_expiry(int64_t wall_seconds, bool only_expiring) const {
   for (const api::CertificateMetrics& each : certificates_) {
-    const LogFields fields = {{"port", each.port},
-                              {"file", each.file},
-                              {"ends", fmt::format("{:%Y-%m-%dT%H:%M:%SZ}", fmt::gmtime(each.ends))}};
+    const LogFields fields = {{"port", each.port}, {"file", each.file}, {"ends", calendar::format_utc(each.ends)}};
     const int64_t left = each.ends - wall_seconds;
     if (left <= 0) {
       log_error("certificate_expired", "a certificate has expired: others will refuse it", fields);
