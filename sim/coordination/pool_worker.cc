@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
+
 namespace conclave::sim {
 namespace {
 
@@ -25,7 +27,7 @@ bool PoolWorker::is_safe() const {
 
 bool PoolWorker::is_worker_claim(const std::string& name) {
   const std::optional<v1::Membership> membership = client::parse_member_name(name);
-  return membership && membership->group().ends_with(coordination::kWorkerGroupSuffix);
+  return membership && membership->group().ends_with(kWorkersSide);
 }
 
 void PoolWorker::do_random_action(uint64_t pools) {

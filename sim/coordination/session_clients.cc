@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 
+#include "base/key_layout.h"
 #include "coordination/schedule/schedule_records.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
@@ -22,7 +23,7 @@ bool is_users_key(const std::string& key) {
   constexpr auto kPrefixes = std::to_array<std::string_view>(
       {"queue", "pool", "result", "jobs", "greedy/", "flood/", "quiet/", "w/k", "x/k", "y/k", "z/k"});
   return std::ranges::any_of(kPrefixes, [&](std::string_view prefix) { return key.starts_with(prefix); }) &&
-         !key.contains(coordination::kWorkerGroupSuffix);
+         !key.contains(kWorkersSide);
 }
 
 }  // namespace
@@ -194,9 +195,9 @@ bool SessionClients::are_all_sessions_over() const {
 
 void SessionClients::delete_schedules() {
   for (const std::string& key : idle_check_.keys()) {
-    if (!key.starts_with(coordination::kScheduleKeyPrefix)) continue;
+    if (!key.starts_with(kScheduleKeyPrefix)) continue;
     v1::DeleteSchedule request;
-    request.set_name(key.substr(coordination::kScheduleKeyPrefix.size()));
+    request.set_name(key.substr(kScheduleKeyPrefix.size()));
     context_.cluster.call(context_.cluster.pick_server(), "/conclave.v1.Schedules/Delete", request);
   }
 }
@@ -206,13 +207,13 @@ void SessionClients::delete_everything() {
   NodeCluster& cluster = context_.cluster;
   std::set<std::string> prefixes;
   for (const std::string& key : idle_check_.keys()) {
-    if (key.starts_with(coordination::kQueueKeyPrefix)) {
+    if (key.starts_with(kQueueKeyPrefix)) {
       v1::DeleteQueue request;
-      request.set_name(key.substr(coordination::kQueueKeyPrefix.size()));
+      request.set_name(key.substr(kQueueKeyPrefix.size()));
       cluster.call(cluster.pick_server(), "/conclave.v1.Queues/Delete", request);
-    } else if (key.starts_with(coordination::kPoolKeyPrefix)) {
+    } else if (key.starts_with(kPoolKeyPrefix)) {
       v1::DeletePool request;
-      request.set_name(key.substr(coordination::kPoolKeyPrefix.size()));
+      request.set_name(key.substr(kPoolKeyPrefix.size()));
       cluster.call(cluster.pick_server(), "/conclave.v1.Pools/Delete", request);
     } else if (is_users_key(key)) {
       prefixes.insert(key.substr(0, key.find('/')));

@@ -4,6 +4,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/recipe.h"
 #include "coordination/work/pool_records.h"
@@ -44,7 +45,7 @@ void MoveCheck::check_no_grant(const keyspace::Keyspace& state, const keyspace::
     if (owner && drain->tokens.insert(owner->create).second && !is_new)
       violate(fmt::format("{} was granted while the namespace was closed", name));
   }
-  const std::string owned = std::string(coordination::kOwnershipKeyPrefix) + kMovingQueue + '/';
+  const std::string owned = std::string(kOwnershipKeyPrefix) + kMovingQueue + '/';
   const std::string end = coordination::claim_prefix_end(owned);
   view.scan(keyspace::KeyRange::of(owned, end), SIZE_MAX, [&](const keyspace::KeyValue& owner) {
     if (owner.create > drain->revision)

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/error.h"
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/common/claim_record.h"
 #include "etcd/rpc.pb.h"
@@ -145,7 +146,7 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
     }
     // Values must be unique, except for the claims of shared locks (which start with a zero byte) and reserved keys.
     if (event.is_put && !event.value.empty() && event.value.front() != kRepeatableValuePrefix &&
-        event.value.front() != '\0' && !event.key.starts_with(coordination::kReservedKeyPrefix)) {
+        event.value.front() != '\0' && !event.key.starts_with(kReservedKeyPrefix)) {
       const auto [known, once] = revision_by_value_.emplace(event.value, version.mod);
       if (!once) {
         report_violation(

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "access/records.h"
+#include "base/key_layout.h"
 #include "conclave/v1/auth.pb.h"
 #include "conclave/v1/cluster.pb.h"
 #include "conclave/v1/namespaces.pb.h"
@@ -29,7 +30,7 @@ bool is_access_controlled(const keyspace::Keyspace& state) {
 }
 
 const keyspace::Version* schedule_in(const keyspace::Keyspace& state, const std::string& space) {
-  return state.store().live_version(std::string(coordination::kScheduleKeyPrefix) + space + "/tick");
+  return state.store().live_version(std::string(kScheduleKeyPrefix) + space + "/tick");
 }
 
 }  // namespace

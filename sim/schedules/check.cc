@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 
 #include "base/assert.h"
+#include "base/key_layout.h"
 #include "sim/raft/membership_changes.h"
 
 namespace conclave::sim {
@@ -75,8 +76,8 @@ void SchedulesCheck::on_command(const NodeCheck::AppliedCommand& command) {
 }
 
 void SchedulesCheck::on_event(int64_t /*revision*/, const NodeCheck::Event& event) {
-  if (event.is_put && event.key.starts_with(coordination::kScheduleKeyPrefix)) {
-    Schedule& schedule = schedules_[event.key.substr(coordination::kScheduleKeyPrefix.size())];
+  if (event.is_put && event.key.starts_with(kScheduleKeyPrefix)) {
+    Schedule& schedule = schedules_[event.key.substr(kScheduleKeyPrefix.size())];
     ASSERT(decode(event.value, schedule.definition));
   }
   if (!event.key.starts_with(fmt::format("{}/", kScheduledQueue))) return;

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "base/assert.h"
+#include "base/key_layout.h"
 #include "coordination/work/queue_records.h"
 #include "sim/schedules/check.h"
 
@@ -41,9 +42,9 @@ RunsCheck::RunsCheck(World& world, NodeCheck& check, bool is_fault_free, RunResu
 }
 
 void RunsCheck::on_command_end() {
-  const std::string owners = std::string(keyspace::kOwnedKind) + key_of_run("");
+  const std::string owners = std::string(kOwnershipKeyPrefix) + key_of_run("");
   for (const NodeCheck::Event& event : events_) {
-    if (const auto name = rest_after(coordination::kScheduleKeyPrefix, event.key)) on_definition(*name, event);
+    if (const auto name = rest_after(kScheduleKeyPrefix, event.key)) on_definition(*name, event);
     if (const auto task = rest_after(owners, event.key); task && !event.is_put) running_.erase(*task);
   }
   bool is_assignment = false;

@@ -4,6 +4,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "keyspace/tables/clearance.h"
 
 namespace conclave::access {
@@ -13,7 +14,6 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 using keyspace::KeyRange;
 
-constexpr std::string_view kReservedKeyPrefix = "/.conclave/";
 // Keys can be a megabyte long, so they are truncated for the log.
 constexpr size_t kDescribedBytesMax = 128;
 
@@ -44,7 +44,7 @@ bool covers_reserved(const keyspace::KeySet& readable, KeyRange range) {
   if (range.is_point()) {
     // An ownership key goes with its item, and not with the keys below that, which may be another team's.
     return readable.covers(range) ||
-           (kind != keyspace::kOwnedKind && readable.covers(Prefix::below(range.begin).range()));
+           (kind != kOwnershipKeyPrefix && readable.covers(Prefix::below(range.begin).range()));
   }
   if (range.kind == KeyRange::Kind::kFrom || !range.end.starts_with(kind)) return false;
   range.end.remove_prefix(kind.size());
@@ -132,8 +132,8 @@ Check& Check::require_write_below(ByteView name) {
 }
 
 Check& Check::require_tasks(Check& (Check::*require_below)(ByteView), ByteView queue) {
-  if (!allows_everything() && queue.ends_with(keyspace::kDeadSide)) {
-    const ByteView origin = queue.substr(0, queue.size() - keyspace::kDeadSide.size());
+  if (!allows_everything() && queue.ends_with(kDeadSide)) {
+    const ByteView origin = queue.substr(0, queue.size() - kDeadSide.size());
     if (tables_->namespaces().owns_dead_letters(origin) && (Check(*this).*require_below)(origin).allows())
       return (this->*require_below)(origin);
   }

@@ -7,6 +7,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "coordination/claims/holders.h"
 #include "coordination/claims/shared_lock_queue.h"
 #include "coordination/common/claim_record.h"
@@ -131,15 +132,15 @@ bool Recorder::select_events(uint64_t first, const Stamp& stamp) {
   for (uint64_t at = first; at < next_event_; ++at) {
     const Version& event = *store.event(at);
     const ByteView key = event.key->bytes();
-    if (!event.is_tombstone() || key.starts_with(coordination::kReservedKeyPrefix) ||
-        grants_.find(hash_of(event.key)) != nullptr || running_tasks.contains(event.key)) {
+    if (!event.is_tombstone() || key.starts_with(kReservedKeyPrefix) || grants_.find(hash_of(event.key)) != nullptr ||
+        running_tasks.contains(event.key)) {
       events_.push_back(&event);
       continue;
     }
     if (!ready_since_.empty()) ready_since_.erase(event.key);
     if (queues_.empty() || name_of(key) == last_name) continue;
     last_name = name_of(key);
-    if (last_name.ends_with(keyspace::kDeadSide) || find_queue(last_name) != nullptr)
+    if (last_name.ends_with(kDeadSide) || find_queue(last_name) != nullptr)
       flooded.insert(stream_of(id_of(keyspace_->namespaces().of_key(key)).value(), true));
   }
   if (events_.size() > kExaminedEventsFactor * options_.events_per_entry_max) return false;
@@ -171,9 +172,9 @@ void Recorder::scan_state() {
   for (const Queue* queue : queues_.all()) {
     if (!coordination::is_queue(view, queue->name)) remove_queue(*queue);
   }
-  const std::string end = coordination::claim_prefix_end(keyspace::kQueuesKind);
-  view.scan(keyspace::KeyRange::of(keyspace::kQueuesKind, end), SIZE_MAX, [&](const keyspace::KeyValue& key) {
-    add_queue(key.key.substr(keyspace::kQueuesKind.size()));
+  const std::string end = coordination::claim_prefix_end(kQueueKeyPrefix);
+  view.scan(keyspace::KeyRange::of(kQueueKeyPrefix, end), SIZE_MAX, [&](const keyspace::KeyValue& key) {
+    add_queue(key.key.substr(kQueueKeyPrefix.size()));
     return true;
   });
 
@@ -351,7 +352,7 @@ void Recorder::on_record(const keyspace::RecordChange& change) {
 
 void Recorder::on_leased_key(const Version& key, bool is_new) {
   const ByteView bytes = key.key->bytes();
-  if (bytes.starts_with(keyspace::kOwnedKind)) return add_owner(key, is_new);
+  if (bytes.starts_with(kOwnershipKeyPrefix)) return add_owner(key, is_new);
   if (name_of(bytes).empty()) return;
   if (is_named_after_lease(key)) return add_claim(key, true, is_new);
   if (keyspace_->session(coordination::session_of(LeaseId(key.lease()))) != nullptr) {
@@ -576,7 +577,7 @@ Recorder::Ending Recorder::ending_of_claim(const Grant& grant) {
 // ---- Pools and queues ----
 
 void Recorder::add_owner(const Version& key, bool is_new) {
-  const ByteView name = key.key->bytes().substr(keyspace::kOwnedKind.size());
+  const ByteView name = key.key->bytes().substr(kOwnershipKeyPrefix.size());
   const Queue* const queue = find_queue(name_of(name));
   const bool is_task = queue != nullptr;
   const Version* const task = is_task ? keyspace_->store().live_version(name) : nullptr;
@@ -612,13 +613,13 @@ void Recorder::remove_queue(const Queue& queue) {
 
 void Recorder::on_declaration(const Version& event) {
   const ByteView key = event.key->bytes();
-  if (key.starts_with(coordination::kScheduleKeyPrefix)) {
+  if (key.starts_with(kScheduleKeyPrefix)) {
     if (const std::optional<ScheduleEvent> change = event_of_definition(event)) write_schedule_event(*change);
     return;
   }
-  const bool is_queue = key.starts_with(keyspace::kQueuesKind);
-  if (!is_queue && !key.starts_with(keyspace::kPoolsKind)) return;
-  const ByteView name = key.substr((is_queue ? keyspace::kQueuesKind : keyspace::kPoolsKind).size());
+  const bool is_queue = key.starts_with(kQueueKeyPrefix);
+  if (!is_queue && !key.starts_with(kPoolKeyPrefix)) return;
+  const ByteView name = key.substr((is_queue ? kQueueKeyPrefix : kPoolKeyPrefix).size());
   const bool existed = event.previous != nullptr && !event.previous->is_tombstone();
   // Each new worker puts the declaration again.
   if (existed && !event.is_tombstone() && event.previous->value() == event.value()) return;
@@ -651,8 +652,8 @@ void Recorder::on_tasks() {
 // Returns nullopt unless the key is in a dead-letter queue.
 std::optional<std::string> Recorder::name_before_death(ByteView key) const {
   ByteView queue = name_of(key);
-  if (!queue.ends_with(keyspace::kDeadSide)) return std::nullopt;
-  queue.remove_suffix(keyspace::kDeadSide.size());
+  if (!queue.ends_with(kDeadSide)) return std::nullopt;
+  queue.remove_suffix(kDeadSide.size());
   if (!keyspace_->namespaces().owns_dead_letters(queue)) return std::nullopt;
   return coordination::item_key(queue, last_part_of(key));
 }
@@ -707,7 +708,7 @@ void Recorder::on_task(const Version& event) {
     return write_task_event({.cause = cause, .name = name, .description = client.description, .by = by});
   }
   Ending ending = ending_of_task(name);
-  const Version* const owner = keyspace_->store().live_version(coordination::concat({keyspace::kOwnedKind, name}));
+  const Version* const owner = keyspace_->store().live_version(coordination::concat({kOwnershipKeyPrefix, name}));
   if (Grant* const running = owner == nullptr ? nullptr : grants_.find(hash_of(owner->key))) {
     // Such a transaction is usually the worker's own, which also stores the result.
     if (header_.kind == CommandKind::kTxn) ending.by.clear();

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "base/key_layout.h"
 #include "calendar/time_zone.h"
 #include "coordination/schedule/runs.h"
 #include "diagnosis/schedule_problems.h"
@@ -59,7 +60,7 @@ std::string describe_skips(coordination::SkipCause cause, uint64_t count,
 
 std::optional<ScheduleEvent> event_of_definition(const keyspace::Version& event) {
   ScheduleEvent out{.cause = Cause::kDeleted,
-                    .schedule = std::string(event.key->bytes().substr(coordination::kScheduleKeyPrefix.size()))};
+                    .schedule = std::string(event.key->bytes().substr(kScheduleKeyPrefix.size()))};
   if (event.is_tombstone()) return out;
   const bool existed = event.previous != nullptr && !event.previous->is_tombstone();
   ScheduleDefinition before;

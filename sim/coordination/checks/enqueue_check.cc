@@ -4,6 +4,8 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
+
 namespace conclave::sim {
 namespace {
 
@@ -68,10 +70,9 @@ void EnqueueCheck::check_enqueue(const Step& step) {
 }
 
 void EnqueueCheck::check_guard(const Step& step, const v1::KeyGuard& guard) const {
-  const bool is_owner_key = guard.key().starts_with(coordination::kOwnershipKeyPrefix);
-  const Name name =
-      parse_item_key("queue", ByteView(guard.key()).substr(is_owner_key ? coordination::kOwnershipKeyPrefix.size() : 0))
-          .value_or(Name());
+  const bool is_owner_key = guard.key().starts_with(kOwnershipKeyPrefix);
+  const Name name = parse_item_key("queue", ByteView(guard.key()).substr(is_owner_key ? kOwnershipKeyPrefix.size() : 0))
+                        .value_or(Name());
   QueueHistory::Task key;
   if (is_owner_key) {
     if (const auto owner = history_.owners().find(name); owner != history_.owners().end())

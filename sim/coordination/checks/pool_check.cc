@@ -4,6 +4,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "coordination/pool/pool_upkeep.h"
 
 namespace conclave::sim {
@@ -49,21 +50,19 @@ void PoolCheck::on_command(const NodeCheck::AppliedCommand& command) {
 
 void PoolCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   const ByteView key = event.key;
-  if (key.starts_with(coordination::kPoolKeyPrefix)) {
-    delay_check_.on_settings(current_command_.index, event.key.substr(coordination::kPoolKeyPrefix.size()),
-                             event.value);
+  if (key.starts_with(kPoolKeyPrefix)) {
+    delay_check_.on_settings(current_command_.index, event.key.substr(kPoolKeyPrefix.size()), event.value);
     return;
   }
-  if (key.starts_with(coordination::kOwnershipKeyPrefix)) {
-    if (const auto name = parse_item_key("pool", key.substr(coordination::kOwnershipKeyPrefix.size())))
+  if (key.starts_with(kOwnershipKeyPrefix)) {
+    if (const auto name = parse_item_key("pool", key.substr(kOwnershipKeyPrefix.size())))
       on_owner_key_event(revision, *name, event);
     return;
   }
   const auto name = parse_item_key("pool", key);
   if (!name) return;
-  if (name->first.ends_with(coordination::kWorkerGroupSuffix)) {
-    const Name worker{name->first.substr(0, name->first.size() - coordination::kWorkerGroupSuffix.size()),
-                      name->second};
+  if (name->first.ends_with(kWorkersSide)) {
+    const Name worker{name->first.substr(0, name->first.size() - kWorkersSide.size()), name->second};
     worker_leases_[worker] = event.is_put ? event.lease : LeaseId();
   } else if (!event.is_put || event.lease.is_set()) {
     item_create_revisions_.erase(*name);

@@ -4,6 +4,8 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
+
 namespace conclave::sim {
 
 int64_t QueueHistory::Step::reported_token(const Name& name) const {
@@ -61,12 +63,12 @@ void QueueHistory::on_command(const NodeCheck::AppliedCommand& command) {
 
 void QueueHistory::on_event(int64_t revision, const NodeCheck::Event& event) {
   const ByteView key = event.key;
-  if (key.starts_with(coordination::kQueueKeyPrefix)) {
-    changed_settings_[event.key.substr(coordination::kQueueKeyPrefix.size())] = event.value;
+  if (key.starts_with(kQueueKeyPrefix)) {
+    changed_settings_[event.key.substr(kQueueKeyPrefix.size())] = event.value;
     return;
   }
-  const bool is_owner_key = key.starts_with(coordination::kOwnershipKeyPrefix);
-  const auto name = parse_item_key("queue", is_owner_key ? key.substr(coordination::kOwnershipKeyPrefix.size()) : key);
+  const bool is_owner_key = key.starts_with(kOwnershipKeyPrefix);
+  const auto name = parse_item_key("queue", is_owner_key ? key.substr(kOwnershipKeyPrefix.size()) : key);
   if (!name) return;
   if (is_owner_key) {
     on_owner_key_event(revision, *name, event);

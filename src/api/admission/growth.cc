@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/key_layout.h"
 #include "coordination/common/claim_record.h"
 #include "keyspace/commands/internal_command.h"
 #include "keyspace/common/limits.h"
@@ -132,7 +133,7 @@ class BranchGrowth {
 
 // Leaves out the name, so that moving a task to a queue with a longer name adds nothing.
 int64_t user_data_bytes(ByteView key, ByteView value, bool has_lease) {
-  return has_lease || key.starts_with(coordination::kReservedKeyPrefix) ? 0 : key_bytes({}, value);
+  return has_lease || key.starts_with(kReservedKeyPrefix) ? 0 : key_bytes({}, value);
 }
 
 }  // namespace

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "keyspace/common/requests.h"
 

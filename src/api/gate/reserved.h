@@ -5,13 +5,12 @@
 #include <string_view>
 
 #include "base/bytes.h"
+#include "base/key_layout.h"
 #include "coordination/common/claim_record.h"
 #include "keyspace/commands/command.h"
 #include "keyspace/keyspace.h"
 
 namespace conclave::api {
-
-using coordination::kReservedKeyPrefix;
 
 [[nodiscard]] inline bool is_reserved_key(ByteView key) {
   return key.starts_with(kReservedKeyPrefix);

@@ -6,6 +6,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "conclave/v1/move.pb.h"
 #include "coordination/common/recipe.h"
 
@@ -32,9 +33,9 @@ Usage usage_of_default(const keyspace::Keyspace& keyspace) {
               .keys = count_keys(keyspace, {.kind = keyspace::KeyRange::Kind::kFrom}),
               .sessions = sessions,
               .leases = static_cast<int64_t>(keyspace.tables().leases().size()) - sessions,
-              .pools = count_below(keyspace::kPoolsKind),
-              .queues = count_below(keyspace::kQueuesKind),
-              .schedules = count_below(keyspace::kSchedulesKind)};
+              .pools = count_below(kPoolKeyPrefix),
+              .queues = count_below(kQueueKeyPrefix),
+              .schedules = count_below(kScheduleKeyPrefix)};
   usage.add(keyspace.namespaces().total(), -1);
   return usage;
 }

@@ -6,6 +6,7 @@
 
 #include "api/testing/method_cases.h"
 #include "api/testing/namespaces.h"
+#include "base/key_layout.h"
 #include "base/random.h"
 
 namespace conclave::api {
@@ -184,12 +185,12 @@ class Intruder : public testing::NamespacesFixture {
         .scan({.kind = keyspace::KeyRange::Kind::kFrom}, SIZE_MAX, [&](const keyspace::KeyValue& each) {
           ByteView key = each.key;
           if (key.contains(kTheirMark) || is_own == of_others_.contains("key " + std::string(key))) return true;
-          if (key.starts_with(keyspace::kOwnedKind)) key.remove_prefix(keyspace::kOwnedKind.size());
+          if (key.starts_with(kOwnershipKeyPrefix)) key.remove_prefix(kOwnershipKeyPrefix.size());
           const size_t slash = key.rfind('/');
           if (key.starts_with('/') || slash == ByteView::npos || (!each.lease.is_set() && random_.chance(3, 4)))
             return true;
           existing.push_back({std::string(key.substr(0, slash)), std::string(key.substr(slash + 1)),
-                              each.create.value(), each.lease.value(), each.key.starts_with(keyspace::kOwnedKind)});
+                              each.create.value(), each.lease.value(), each.key.starts_with(kOwnershipKeyPrefix)});
           return true;
         });
     if (is_own && random_.coin()) {

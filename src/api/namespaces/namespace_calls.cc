@@ -10,6 +10,7 @@
 #include "api/gate/reserved.h"
 #include "api/namespaces/description.h"
 #include "api/native/session_stream_calls.h"
+#include "base/key_layout.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/move/old_marker.h"
 

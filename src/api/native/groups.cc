@@ -12,6 +12,7 @@
 #include "api/common/limits.h"
 #include "api/native/group_feed.h"
 #include "base/assert.h"
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
@@ -37,8 +38,8 @@ constexpr size_t kPageBytesMax = size_t{1} << 20;
 std::optional<std::string_view> validate_group_name(const std::string& group) {
   if (group.ends_with('/')) return "a group's name must not end with a slash";
   // The owners of a pool's items can be watched as a group.
-  if (group.starts_with(coordination::kOwnershipKeyPrefix))
-    return coordination::validate_pool_name(group.substr(coordination::kOwnershipKeyPrefix.size()));
+  if (group.starts_with(kOwnershipKeyPrefix))
+    return coordination::validate_pool_name(group.substr(kOwnershipKeyPrefix.size()));
   return coordination::validate_name(group);
 }
 

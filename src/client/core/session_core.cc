@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/assert.h"
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "base/reasons.h"
 #include "base/types.h"
@@ -14,8 +15,6 @@
 
 namespace conclave::client {
 namespace {
-
-constexpr std::string_view kWorkersSuffix = ".workers";
 
 // Derives a pseudo-random session id for a later open attempt from the first id.
 int64_t session_id_for_attempt(int64_t first, uint64_t attempt) {
@@ -41,7 +40,7 @@ std::string member_name(std::string_view group, std::string_view member) {
 }
 
 std::string worker_name(std::string_view pool, std::string_view worker) {
-  return member_name(std::string(pool).append(kWorkersSuffix), worker);
+  return member_name(std::string(pool).append(kWorkersSide), worker);
 }
 
 std::optional<v1::Membership> parse_member_name(std::string_view name) {
@@ -454,10 +453,10 @@ OperationId SessionCore::serve(Instant now, v1::Serve serve) {
 }
 OperationId SessionCore::stop_serving(Instant now, const std::string& name, int64_t token) {
   const std::optional<v1::Membership> membership = parse_member_name(name);
-  ASSERT(membership && membership->group().ends_with(kWorkersSuffix));
+  ASSERT(membership && membership->group().ends_with(kWorkersSide));
   v1::SessionRequest request;
   const std::string& group = membership->group();
-  request.mutable_stop_serving()->set_pool(group.substr(0, group.size() - kWorkersSuffix.size()));
+  request.mutable_stop_serving()->set_pool(group.substr(0, group.size() - kWorkersSide.size()));
   request.mutable_stop_serving()->set_worker(membership->member());
   return impl_->operations_.release_claim(now, name, token, std::move(request));
 }

@@ -6,6 +6,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "client/core/refusals.h"
 
 namespace conclave::client {
@@ -35,7 +36,7 @@ std::expected<void, Error> check_period(std::chrono::milliseconds period) {
 }
 
 PeriodRecord::PeriodRecord(const std::string& lock, std::chrono::milliseconds period, WallTime called_at)
-    : key_(lock + ".once/last"), period_(period), called_at_(called_at) {}
+    : key_(lock + std::string(kPeriodRecordSuffix)), period_(period), called_at_(called_at) {}
 
 std::expected<bool, Error> PeriodRecord::is_done(Kv kv) const {
   const auto record = kv.get(key_);

@@ -9,6 +9,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "client/core/limits.h"
 #include "client/group/group_watch.h"
 #include "client/session/session_view.h"
@@ -61,7 +62,7 @@ PoolDescription description_of(const v1::PoolDescription& pool) {
 }  // namespace
 
 std::string owner_key(const std::string& pool, const std::string& item) {
-  return fmt::format("/.conclave/owned/{}/{}", pool, item);
+  return fmt::format("{}{}/{}", kOwnershipKeyPrefix, pool, item);
 }
 
 // ---- Router ----
@@ -144,9 +145,9 @@ Router Client::route(const std::string& pool) {
     return GroupWatch(GroupWatch::State::start(io_, std::move(group), GroupWatch::State::Listener::kLibrary,
                                                std::move(told), options));
   };
-  GroupWatch owners = watch(fmt::format("/.conclave/owned/{}", pool),
+  GroupWatch owners = watch(fmt::format("{}{}", kOwnershipKeyPrefix, pool),
                             [state](const GroupChange& change) { state->apply_owner_changes(change); });
-  GroupWatch workers = watch(fmt::format("{}.workers", pool),
+  GroupWatch workers = watch(fmt::format("{}{}", pool, kWorkersSide),
                              [state](const GroupChange& change) { state->apply_worker_changes(change); });
   return {state, std::move(owners), std::move(workers)};
 }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/common/recipe.h"
 #include "coordination/work/pool_records.h"
@@ -25,9 +26,9 @@ void erase_member(CommandBuilder& command, const keyspace::View& view, SessionId
   command.if_attached_to_lease(key, lease_of(session)).erase(key);
   // If the member is a pool's worker, its worker record must be deleted too.
   const ByteView group = name_of(key);
-  if (!group.ends_with(kWorkerGroupSuffix)) return;
-  const std::string record = worker_record_key(group.substr(0, group.size() - kWorkerGroupSuffix.size()),
-                                               ByteView(key).substr(group.size() + 1));
+  if (!group.ends_with(kWorkersSide)) return;
+  const std::string record =
+      worker_record_key(group.substr(0, group.size() - kWorkersSide.size()), ByteView(key).substr(group.size() + 1));
   if (view.system_record(record) != nullptr) command.erase_record(record);
 }
 

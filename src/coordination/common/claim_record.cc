@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
+
 namespace conclave::coordination {
 namespace {
 

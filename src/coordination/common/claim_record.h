@@ -12,6 +12,7 @@
 #include <string_view>
 
 #include "base/bytes.h"
+#include "base/key_layout.h"
 #include "base/types.h"
 
 namespace conclave::coordination {
@@ -60,8 +61,6 @@ inline constexpr std::string_view kReleaseRequestRecordPrefix = "request/";
 [[nodiscard]] std::string encode(const ReleaseRequestRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, ReleaseRequestRecord& out);
 
-// Only servers may write keys with this prefix.
-inline constexpr std::string_view kReservedKeyPrefix = "/.conclave/";
 // Returns an error message if `name` is not a valid name for a lock or election. A valid name has 1 to kNameBytesMax
 // bytes of UTF-8, contains no zero byte and does not start with kReservedKeyPrefix.
 [[nodiscard]] std::optional<std::string_view> validate_name(ByteView name);

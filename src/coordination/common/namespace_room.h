@@ -4,6 +4,7 @@
 #include <cstddef>
 #include <cstdint>
 
+#include "base/key_layout.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
@@ -13,8 +14,8 @@ inline constexpr size_t kSchedulesDefaultMax = 10'000;
 
 // `kind` is kPools, kQueues or kSchedules in all of these.
 [[nodiscard]] constexpr std::string_view declaration_prefix_of(keyspace::Limit kind) {
-  if (kind == keyspace::Limit::kSchedules) return keyspace::kSchedulesKind;
-  return kind == keyspace::Limit::kPools ? keyspace::kPoolsKind : keyspace::kQueuesKind;
+  if (kind == keyspace::Limit::kSchedules) return kScheduleKeyPrefix;
+  return kind == keyspace::Limit::kPools ? kPoolKeyPrefix : kQueueKeyPrefix;
 }
 [[nodiscard]] constexpr int64_t declarations_in(const keyspace::Usage& usage, keyspace::Limit kind) {
   if (kind == keyspace::Limit::kSchedules) return usage.schedules;

@@ -3,6 +3,7 @@
 #include <map>
 #include <string>
 
+#include "base/key_layout.h"
 #include "coordination/common/recipe.h"
 #include "coordination/inspection/leased_key_scan.h"
 #include "coordination/inspection/listing.h"
@@ -45,7 +46,7 @@ class ListGroupsCall final : public InspectionCall {
     if (member_counts_.size() > page_size_of(request_) + 1) member_counts_.erase(std::prev(member_counts_.end()));
   }
   [[nodiscard]] bool is_member(ByteView name, const keyspace::KeyValue& key) {
-    if (validate_name(name) || name.ends_with('/') || name.ends_with(kWorkerGroupSuffix)) return false;
+    if (validate_name(name) || name.ends_with('/') || name.ends_with(kWorkersSide)) return false;
     return !is_on_original_lease(key) && view().system_record(claim_record_key(key.key)) == nullptr &&
            !view().get(queue_key(name));
   }

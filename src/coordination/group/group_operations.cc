@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
@@ -35,8 +36,8 @@ bool is_claimed(const keyspace::View& view, ByteView name) {
 
 bool is_pool_worker(const keyspace::View& view, const v1::Join& join) {
   const ByteView group = join.group();
-  if (!group.ends_with(kWorkerGroupSuffix)) return false;
-  const ByteView pool = group.substr(0, group.size() - kWorkerGroupSuffix.size());
+  if (!group.ends_with(kWorkersSide)) return false;
+  const ByteView pool = group.substr(0, group.size() - kWorkersSide.size());
   return view.system_record(worker_record_key(pool, join.member())) != nullptr;
 }
 

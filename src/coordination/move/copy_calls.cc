@@ -3,6 +3,7 @@
 #include <optional>
 #include <string>
 
+#include "base/key_layout.h"
 #include "coordination/move/facts.h"
 #include "coordination/move/move_call.h"
 

@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/claims/holders.h"
 #include "coordination/claims/session_claims.h"

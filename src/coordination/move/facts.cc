@@ -4,6 +4,7 @@
 #include <string>
 #include <utility>
 
+#include "base/key_layout.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/schedule/firing.h"

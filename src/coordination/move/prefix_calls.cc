@@ -4,6 +4,7 @@
 #include <string>
 #include <string_view>
 
+#include "base/key_layout.h"
 #include "conclave/v1/move.pb.h"
 #include "coordination/move/drain.h"
 #include "coordination/move/facts.h"
@@ -187,8 +188,8 @@ class ClearFactsCall final : public PrefixWriteCall<v1::ClearFacts> {
     scan_.emplace(ranges_of(
         owner_of_prefix(request().prefix()),
         {kQueueKeyPrefix, kPoolKeyPrefix, kPoolSequencerRecordPrefix, kLossTimerPrefix, kTaskRecordPrefix,
-         kTaskTimerPrefix, kUniqueMarkPrefix, kDoneTimerPrefix, keyspace::kScheduleProgressKind,
-         keyspace::kSchedulesKind, kBalanceRecordPrefix, kWeightRecordPrefix, kDrainMarkPrefix, kDrainTimerPrefix}));
+         kTaskTimerPrefix, kUniqueMarkPrefix, kDoneTimerPrefix, keyspace::kScheduleProgressKind, kScheduleKeyPrefix,
+         kBalanceRecordPrefix, kWeightRecordPrefix, kDrainMarkPrefix, kDrainTimerPrefix}));
     return true;
   }
   bool run_move_step(uint32_t& units) override {

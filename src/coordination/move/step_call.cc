@@ -9,6 +9,7 @@
 #include <fmt/format.h>
 
 #include "access/change.h"
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/move/drain.h"

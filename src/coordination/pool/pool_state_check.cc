@@ -1,6 +1,7 @@
 // Checks the planners of pools, and the items and tasks that attached sessions were told of (state_check.h).
 #include <algorithm>
 
+#include "base/key_layout.h"
 #include "coordination/common/state_check.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/pool/pools.h"

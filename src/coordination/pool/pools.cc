@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/assert.h"
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/common/outage.h"

@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "base/metric_label.h"
 #include "coordination/common/recipe.h"
 #include "coordination/queue/enqueue_operation.h"

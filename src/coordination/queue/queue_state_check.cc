@@ -1,6 +1,7 @@
 // Checks the index of queues, their backlogs and their consumers (state_check.h).
 #include <algorithm>
 
+#include "base/key_layout.h"
 #include "coordination/common/state_check.h"
 #include "coordination/queue/blame.h"
 #include "coordination/queue/queue_settings.h"

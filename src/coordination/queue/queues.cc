@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/common/recipe.h"
 #include "coordination/queue/blame.h"
@@ -48,7 +49,7 @@ void Queues::on_event(Instant now, const keyspace::Version& event, bool expired)
   if (!held_runs_.empty() && event.is_tombstone()) {
     if (const ByteView prefix = run_prefix_in(name->item); !prefix.empty()) release_runs(prefix);
   }
-  if (!is_owner && !event.is_tombstone() && name->pool.ends_with(keyspace::kDeadSide)) note_dead_letter(*name);
+  if (!is_owner && !event.is_tombstone() && name->pool.ends_with(kDeadSide)) note_dead_letter(*name);
   const auto found = queues_.find(name->pool);
   if (found == queues_.end() || !is_item_name(name->item)) return;
   PendingChange changed{.queue = found->first, .task = std::string(name->item), .created = {}};
@@ -68,7 +69,7 @@ void Queues::on_event(Instant now, const keyspace::Version& event, bool expired)
 
 // A task that has died is gone from its queue, like one that is done.
 void Queues::note_dead_letter(const PoolItemName& name) {
-  const auto origin = queues_.find(name.pool.substr(0, name.pool.size() - keyspace::kDeadSide.size()));
+  const auto origin = queues_.find(name.pool.substr(0, name.pool.size() - kDeadSide.size()));
   if (origin == queues_.end()) return;
   const auto running = origin->second.running.find(std::string(name.item));
   if (running != origin->second.running.end()) running->second.is_buried = true;

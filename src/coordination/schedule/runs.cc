@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/common/recipe.h"
 #include "coordination/schedule/firing.h"

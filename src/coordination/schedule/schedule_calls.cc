@@ -7,6 +7,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/schedule/firing.h"

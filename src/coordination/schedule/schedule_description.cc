@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/key_layout.h"
 #include "coordination/common/recipe.h"
 #include "coordination/schedule/firing.h"
 #include "coordination/schedule/runs.h"

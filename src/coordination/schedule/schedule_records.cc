@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/key_layout.h"
 #include "calendar/time_zone.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/work/pool_records.h"

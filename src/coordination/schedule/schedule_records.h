@@ -22,7 +22,6 @@
 
 namespace conclave::coordination {
 
-inline constexpr std::string_view kScheduleKeyPrefix = keyspace::kSchedulesKind;
 inline constexpr std::string_view kScheduleRecordPrefix = keyspace::kScheduleProgressKind;
 inline constexpr size_t kScheduleNameBytesMax = 128;
 inline constexpr uint64_t kLateMsMin = 1000;

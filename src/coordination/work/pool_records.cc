@@ -5,6 +5,7 @@
 #include <fmt/format.h>
 #include <google/protobuf/util/json_util.h>
 
+#include "base/key_layout.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
@@ -61,7 +62,7 @@ std::string ownership_key(ByteView pool, ByteView item) {
   return concat({kOwnershipKeyPrefix, pool, "/", item});
 }
 std::string worker_group_name(ByteView pool) {
-  return concat({pool, kWorkerGroupSuffix});
+  return concat({pool, kWorkersSide});
 }
 
 std::optional<PoolItemName> parse_item_key(ByteView key) {

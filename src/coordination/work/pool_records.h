@@ -38,15 +38,11 @@ inline constexpr uint32_t kWeightMax = 1000;
 inline constexpr uint32_t kPoolDelayMsMax = 60'000;
 inline constexpr uint32_t kPoolRejoinMsMax = 600'000;
 
-inline constexpr std::string_view kOwnershipKeyPrefix = keyspace::kOwnedKind;
-inline constexpr std::string_view kPoolKeyPrefix = keyspace::kPoolsKind;
 inline constexpr std::string_view kWorkerRecordPrefix = "worker/";
 inline constexpr std::string_view kPoolSequencerRecordPrefix = "decided/";
 inline constexpr std::string_view kLossTimerPrefix = "timer/item/";
 inline constexpr std::string_view kDrainMarkPrefix = "drain/";
 inline constexpr std::string_view kDrainTimerPrefix = "timer/drain/";
-// A pool's workers form a group whose name is the pool's name with this suffix.
-inline constexpr std::string_view kWorkerGroupSuffix = keyspace::kWorkersSide;
 // Takes the place of the next owner's name when a recalled item has no next owner.
 inline constexpr std::string_view kNoNextOwner = "-";
 

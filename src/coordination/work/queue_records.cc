@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/work/pool_records.h"
@@ -27,7 +28,7 @@ bool is_queue(const keyspace::View& view, ByteView name) {
   return view.get(queue_key(name)).has_value();
 }
 std::string dead_letter_queue_name(ByteView queue) {
-  return concat({queue, keyspace::kDeadSide});
+  return concat({queue, kDeadSide});
 }
 
 std::string_view validate_task_name(ByteView queue, ByteView task) {

@@ -42,7 +42,6 @@ inline constexpr uint64_t kTaskDelayMsMax = uint64_t{30} * 24 * 3600 * 1000;
 inline constexpr uint32_t kTaskAttemptsMax = 10;
 inline constexpr uint32_t kTaskAttemptsSettingMax = 1000;
 
-inline constexpr std::string_view kQueueKeyPrefix = keyspace::kQueuesKind;
 inline constexpr std::string_view kConsumerRecordPrefix = "consumer/";
 inline constexpr std::string_view kTaskRecordPrefix = "task/";
 inline constexpr std::string_view kDelayRecordPrefix = "later/";

@@ -1,5 +1,6 @@
 #include "coordination/work/session_items.h"
 
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/common/recipe.h"
 #include "coordination/work/pool_records.h"

@@ -4,15 +4,12 @@
 #include <optional>
 #include <span>
 
+#include "base/key_layout.h"
 #include "keyspace/store/store.h"
 #include "keyspace/tables/namespaces.h"
 
 namespace conclave::keyspace {
 namespace {
-
-constexpr std::string_view kTaskClaimPrefix = kOwnedKind;
-constexpr std::string_view kPeriodRecordSuffix = ".once/last";
-static_assert(kPeriodRecordSuffix.starts_with(kOnceSide));
 
 // ---- Transactions ----
 
@@ -47,8 +44,8 @@ std::optional<Completion> completion_under(const Compare& guard, const ParsedTxn
   const auto completion = [&guard](Completion::Kind kind, ByteView subject) {
     return Completion{.kind = kind, .claim = guard.key, .token = guard.expected_number(), .subject = subject};
   };
-  if (guard.key.starts_with(kTaskClaimPrefix)) {
-    const ByteView task = guard.key.substr(kTaskClaimPrefix.size());
+  if (guard.key.starts_with(kOwnershipKeyPrefix)) {
+    const ByteView task = guard.key.substr(kOwnershipKeyPrefix.size());
     for (const auto [kind, at] : success_of(program, writer)) {
       if (kind == OperationKind::kDelete && program.deletes[at].key == task && program.deletes[at].range_end.empty())
         return completion(Completion::Kind::kTask, task);

@@ -7,6 +7,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_layout.h"
 #include "keyspace/store/store.h"
 #include "keyspace/tables/tables.h"
 
@@ -164,9 +165,9 @@ std::vector<OwnedRange> ranges_of(const Namespace& space) {
 Usage Usage::of_key(ByteView key, size_t value_bytes) {
   return {.stored_bytes = static_cast<int64_t>(Store::live_bytes_of(key.size(), value_bytes)),
           .keys = 1,
-          .pools = key.starts_with(kPoolsKind) ? 1 : 0,
-          .queues = key.starts_with(kQueuesKind) ? 1 : 0,
-          .schedules = key.starts_with(kSchedulesKind) ? 1 : 0};
+          .pools = key.starts_with(kPoolKeyPrefix) ? 1 : 0,
+          .queues = key.starts_with(kQueueKeyPrefix) ? 1 : 0,
+          .schedules = key.starts_with(kScheduleKeyPrefix) ? 1 : 0};
 }
 
 Usage Usage::of_record(ByteView key, size_t value_bytes) {

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/key_layout.h"
 #include "base/types.h"
 #include "keyspace/tables/move_record.h"
 
@@ -39,20 +40,17 @@ inline constexpr size_t kLeaseOverheadBytes = 64;
 
 // The servers keep keys and records about a user's key or about a name. A kind is what their keys begin with. A new
 // kind needs only a row here to be counted and to be in ranges_of().
-inline constexpr std::string_view kOwnedKind = "/.conclave/owned/";
-inline constexpr std::string_view kPoolsKind = "/.conclave/pools/";
-inline constexpr std::string_view kQueuesKind = "/.conclave/queues/";
-inline constexpr std::string_view kSchedulesKind = "/.conclave/schedules/";
 inline constexpr std::string_view kScheduleProgressKind = "schedule/";
 struct OwnedKind {
   std::string_view start;
   // If not, a name follows, and perhaps a zero byte and the name of a task, an item, a worker or a session.
   bool is_followed_by_key = false;
 };
-inline constexpr auto kOwnedKeyKinds = std::to_array<OwnedKind>({{.start = kOwnedKind, .is_followed_by_key = true},
-                                                                 {.start = kPoolsKind},
-                                                                 {.start = kQueuesKind},
-                                                                 {.start = kSchedulesKind}});
+inline constexpr auto kOwnedKeyKinds =
+    std::to_array<OwnedKind>({{.start = kOwnershipKeyPrefix, .is_followed_by_key = true},
+                              {.start = kPoolKeyPrefix},
+                              {.start = kQueueKeyPrefix},
+                              {.start = kScheduleKeyPrefix}});
 inline constexpr auto kOwnedRecordKinds = std::to_array<OwnedKind>({{.start = "balance/"},
                                                                     {.start = "candidate/"},
                                                                     {.start = "claim/", .is_followed_by_key = true},
@@ -71,11 +69,8 @@ inline constexpr auto kOwnedRecordKinds = std::to_array<OwnedKind>({{.start = "b
                                                                     {.start = "weight/"},
                                                                     {.start = "worker/"}});
 
-// A queue, a pool and a lock also have keys beside NAME/: dead letters, workers and the once-per record. For the name
-// "team" those lie outside the prefix "team/", so its namespace also owns the *side prefixes* "team.dead/" and so on.
-inline constexpr std::string_view kDeadSide = ".dead";
-inline constexpr std::string_view kWorkersSide = ".workers";
-inline constexpr std::string_view kOnceSide = ".once";
+// For the name "team", the keys beside NAME/ lie outside the prefix "team/", so its namespace also owns the *side
+// prefixes* "team.dead/" and so on.
 inline constexpr auto kSides = std::to_array({kDeadSide, kOnceSide, kWorkersSide});
 // Returns none for a prefix that does not end with a slash, because all its names have their sides within it.
 [[nodiscard]] std::vector<std::string> side_prefixes_of(ByteView prefix);

@@ -6,6 +6,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/key_layout.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/queue/queue_settings.h"
@@ -109,19 +110,18 @@ Result<SavedKeys> read_saved_keys(const std::string& path, std::string_view pref
   ASSIGN_OR_RETURN(const LoadedSnapshot file, load_snapshot_file(path));
   const keyspace::KeyspaceView view(*file.keyspace);
   SavedKeys saved{.backup_id = file.id.value(), .revision = view.revision().value()};
-  for_each_key_with_prefix(view, coordination::kQueueKeyPrefix, [&](const keyspace::KeyValue& key) {
-    saved.queues.emplace(key.key.substr(coordination::kQueueKeyPrefix.size()),
-                         coordination::decode_queue_settings(key.value));
+  for_each_key_with_prefix(view, kQueueKeyPrefix, [&](const keyspace::KeyValue& key) {
+    saved.queues.emplace(key.key.substr(kQueueKeyPrefix.size()), coordination::decode_queue_settings(key.value));
   });
-  for_each_key_with_prefix(view, coordination::kPoolKeyPrefix, [&](const keyspace::KeyValue& key) {
-    saved.pools.emplace(key.key.substr(coordination::kPoolKeyPrefix.size()));
+  for_each_key_with_prefix(view, kPoolKeyPrefix, [&](const keyspace::KeyValue& key) {
+    saved.pools.emplace(key.key.substr(kPoolKeyPrefix.size()));
   });
-  for_each_key_with_prefix(view, keyspace::kSchedulesKind, [&](const keyspace::KeyValue& key) {
-    const std::string name(key.key.substr(keyspace::kSchedulesKind.size()));
+  for_each_key_with_prefix(view, kScheduleKeyPrefix, [&](const keyspace::KeyValue& key) {
+    const std::string name(key.key.substr(kScheduleKeyPrefix.size()));
     if ((name + '/').starts_with(prefix)) saved.schedules.insert(name);
   });
   for_each_key_with_prefix(view, prefix, [&](const keyspace::KeyValue& key) {
-    if (key.key.starts_with(coordination::kReservedKeyPrefix)) return;
+    if (key.key.starts_with(kReservedKeyPrefix)) return;
     if (key.lease.is_set()) {
       ++saved.leased_keys;
       return;
