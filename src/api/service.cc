@@ -6,6 +6,7 @@
 #include "api/common/status.h"
 #include "api/json/batch.h"
 #include "api/json/json.h"
+#include "base/reasons.h"
 #include "net/grpc/status_reason.h"
 
 namespace conclave::api {
@@ -51,7 +52,7 @@ std::unique_ptr<net::CallHandler> Service::open(net::ServerCall& call) {
       !method->has(kReadOnly)) {
     return std::make_unique<RefusedCall>(
         context_, call, *method,
-        status_of(native_error(keyspace::GrpcCode::kPermissionDenied, "READ_ONLY",
+        status_of(native_error(keyspace::GrpcCode::kPermissionDenied, reason::kReadOnly,
                                "web pages may change nothing on this server: use the command line, or start the server "
                                "with --console full")));
   }

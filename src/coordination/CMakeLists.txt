@@ -17,7 +17,7 @@ conclave_library(conclave_coordination
     pool/failures.cc pool/placement.cc pool/pool_upkeep.cc pool/tune_call.cc queue/consumer_failures.cc work/balance_records.cc
     work/failure_streak.cc schedule/runs.cc
   DEPENDS conclave_access conclave_base conclave_calendar conclave_keyspace conclave_proto
-  BATCHED PRIVATE_NAMES kFormatVersion kNotOwner kRetryDelay APART schedule/firing.cc)
+  BATCHED PRIVATE_NAMES kFormatVersion kRetryDelay APART schedule/firing.cc)
 
 conclave_test(coordination_test
   SOURCES election/elections_test.cc election/name_watch_test.cc group/groups_test.cc claims/claim_queue_test.cc inspection/listing_test.cc

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/state_check.h"
 #include "coordination/election/election_primitive.h"
@@ -99,7 +100,7 @@ void Coordinator::Impl::request(Instant now, StreamId id, const v1::SessionReque
   const RequestKind what = request.what_case();
   if ((what == RequestKind::kOpen || what == RequestKind::kAttach || what == RequestKind::kObserve) &&
       stream->requests_in_flight >= kRequestsInFlightMax) {
-    const Refusal refusal{kResourceExhausted, "OVERLOADED", "too many requests in flight"};
+    const Refusal refusal{kResourceExhausted, reason::kOverloaded, "too many requests in flight"};
     if (request.has_observe()) return elections.observers().refuse(id, session, request.observe().name(), refusal);
     registry.refuse(id, session, request.sequence(), refusal);
     return;
@@ -132,7 +133,7 @@ void Coordinator::Impl::request(Instant now, StreamId id, const v1::SessionReque
   }
   if (!is_attached && !(observes && request.session() == 0)) {
     registry.refuse(id, session, request.sequence(),
-                    {kFailedPrecondition, "NOT_ATTACHED", "the session is not attached to this stream"});
+                    {kFailedPrecondition, reason::kNotAttached, "the session is not attached to this stream"});
     return;
   }
   switch (what) {

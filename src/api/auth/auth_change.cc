@@ -10,6 +10,7 @@
 #include "api/call/logins.h"
 #include "base/assert.h"
 #include "base/base64.h"
+#include "base/reasons.h"
 #include "conclave/v1/auth.pb.h"
 #include "etcd/rpc.pb.h"
 
@@ -92,7 +93,7 @@ class AuthChangeCall : public RulesChangeCall {
   void succeed() final { answer(method().is_native() ? std::string() : context().response()); }
   void fail_for_feature_level() final {
     if (feature_level() != access::kBackupRoleFeatureLevel) return fail(ErrorId::kNotCapable);
-    finish(status_of(native_error(keyspace::GrpcCode::kFailedPrecondition, "NOT_YET",
+    finish(status_of(native_error(keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
                                   "the role backup needs feature level 8: upgrade all servers and, if the level is "
                                   "held, run `conclave setting feature-level raise`")));
   }

@@ -11,6 +11,7 @@
 #include "api/gate/needs.h"
 #include "base/assert.h"
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "keyspace/commands/purpose.h"
 #include "net/grpc/status_reason.h"
 
@@ -251,7 +252,7 @@ void Call::fail(keyspace::ErrorId error) {
   net::GrpcStatus status = net::as_etcd_error(*server_call_, status_of(error));
   if (error == keyspace::ErrorId::kTooManyRequests) {
     if (context_.gate().memory_pressure() != MemoryPressure::kNone) {
-      status = status_of(native_error(keyspace::GrpcCode::kResourceExhausted, kOverloadedReason,
+      status = status_of(native_error(keyspace::GrpcCode::kResourceExhausted, reason::kOverloaded,
                                       "this server is short of memory; nothing was done: delete keys and compact, or "
                                       "give it more memory"));
     }
@@ -260,7 +261,7 @@ void Call::fail(keyspace::ErrorId error) {
     // etcd's clients match the text, but ours can be told which limit it was.
     const v1::Error detailed = native_error(error);
     if (asks_to_fail_fast(*server_call_)) status = status_of(detailed);
-    if (detailed.reason() == kOverloadedReason) status.retry_after = context_.retry_after();
+    if (detailed.reason() == reason::kOverloaded) status.retry_after = context_.retry_after();
   }
   finish(status);
 }
@@ -402,9 +403,10 @@ bool Call::wants_upload() {
 
 void Call::count_if_limit(const v1::Error& error) {
   using enum keyspace::Limit;
-  for (const auto& [reason, limit] : {std::pair("TOO_MANY_POOLS", kPools), std::pair("TOO_MANY_QUEUES", kQueues),
-                                      std::pair("TOO_MANY_SCHEDULES", kSchedules)}) {
-    if (error.reason() == reason)
+  for (const auto& [name, limit] :
+       {std::pair(reason::kTooManyPools, kPools), std::pair(reason::kTooManyQueues, kQueues),
+        std::pair(reason::kTooManySchedules, kSchedules)}) {
+    if (error.reason() == name)
       context_.accounts().of(check_caller().namespace_id())->count_refusal(context_.now(), limit);
   }
 }

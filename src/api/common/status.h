@@ -21,11 +21,6 @@ namespace conclave::api {
 [[nodiscard]] net::GrpcStatus status_of(const v1::Error& error);
 using coordination::native_error;
 
-inline constexpr std::string_view kNoQuorumReason = "NO_QUORUM";
-inline constexpr std::string_view kOverloadedReason = "OVERLOADED";
-inline constexpr std::string_view kUnknownOutcomeReason = "UNKNOWN_OUTCOME";
-inline constexpr std::string_view kTakenOverReason = "TAKEN_OVER";
-
 // etcd's lock and election services send these texts with the code UNKNOWN, and clients match them exactly.
 inline constexpr std::string_view kSessionExpiredMessage = "mutex: session is expired";
 inline constexpr std::string_view kNoElectionLeaderMessage = "election: no leader";

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "api/call/call.h"
+#include "base/reasons.h"
 #include "diagnosis/examination.h"
 #include "diagnosis/namespace_problems.h"
 
@@ -87,7 +88,7 @@ class DiagnoseCall final : public UnaryCall, public TimerTarget {
   void on_request(ByteView message) override {
     if (!parse(message, request_)) return;
     if (request_.long_wait_ms() < 0 || request_.long_wait_ms() > kLongWaitMsMax) {
-      return finish(status_of(native_error(keyspace::GrpcCode::kInvalidArgument, "INVALID_REQUEST",
+      return finish(status_of(native_error(keyspace::GrpcCode::kInvalidArgument, reason::kInvalidRequest,
                                            "long_wait_ms must be between zero and a year")));
     }
     // Without a quorum the call fails as a whole, instead of reporting each part as not checked.

@@ -11,6 +11,7 @@
 #include "api/namespaces/description.h"
 #include "api/native/session_stream_calls.h"
 #include "base/key_layout.h"
+#include "base/reasons.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/move/old_marker.h"
 
@@ -58,7 +59,7 @@ std::string_view fault_of_limits(const keyspace::NamespaceRecord& record) {
 
 v1::Error no_such_namespace(std::string_view name) {
   return native_error(
-      GrpcCode::kNotFound, "NO_SUCH_NAMESPACE",
+      GrpcCode::kNotFound, reason::kNoSuchNamespace,
       fault_of_name(name).empty() ? fmt::format("there is no namespace {}", name) : "there is no such namespace");
 }
 
@@ -82,7 +83,7 @@ class NamespaceChangeCall : public RulesChangeCall {
             : fmt::format(
                   "has an unfinished move {} the cluster {:x}: run `conclave namespace move` again, or abort it",
                   space.move.state < MoveState::kArriving ? "to" : "from", other);
-    fail_with(native_error(GrpcCode::kFailedPrecondition, "MOVE_CONFLICT",
+    fail_with(native_error(GrpcCode::kFailedPrecondition, reason::kMoveConflict,
                            fmt::format("the namespace {} {}", space.name, text)));
   }
   // Ends the call if there is no such namespace.
@@ -99,7 +100,7 @@ class NamespaceChangeCall : public RulesChangeCall {
   [[nodiscard]] bool check_level_of(const keyspace::NamespaceRecord& record) {
     if (record.limit(Limit::kSchedules) == 0 || context().replica().feature_level() >= keyspace::kSchedulesFeatureLevel)
       return true;
-    fail_with(native_error(GrpcCode::kFailedPrecondition, "NOT_YET",
+    fail_with(native_error(GrpcCode::kFailedPrecondition, reason::kNotYet,
                            "the limit of schedules needs feature level 8: upgrade all servers and, if the level is "
                            "held, run `conclave setting feature-level raise`"));
     return false;
@@ -114,7 +115,7 @@ class NamespaceChangeCall : public RulesChangeCall {
     fail_with(error == ErrorId::kTimeout ? native_error(coordination::kUnknownOutcome) : native_error(error));
   }
   void fail_for_feature_level() final {
-    fail_with(native_error(GrpcCode::kFailedPrecondition, "NOT_YET",
+    fail_with(native_error(GrpcCode::kFailedPrecondition, reason::kNotYet,
                            "namespaces need feature level 7: upgrade all servers and, if the level is held, run "
                            "`conclave setting feature-level raise`"));
   }
@@ -130,7 +131,7 @@ class CreateNamespaceCall final : public NamespaceChangeCall<v1::CreateNamespace
   void plan(access::Change& change) override {
     const std::string& name = request().name();
     if (const std::string_view why = fault_of_name(name); !why.empty())
-      return fail_with(native_error(GrpcCode::kInvalidArgument, coordination::kInvalidNameReason, why));
+      return fail_with(native_error(GrpcCode::kInvalidArgument, reason::kInvalidName, why));
     keyspace::NamespaceRecord record{.prefix = request().prefix().empty() ? name + '/' : request().prefix(),
                                      .is_closed = request().closed()};
     merge_limits(request().limits(), record);
@@ -140,16 +141,16 @@ class CreateNamespaceCall final : public NamespaceChangeCall<v1::CreateNamespace
     if (!check_level_of(record)) return;
     const keyspace::Namespaces& namespaces = context().keyspace().namespaces();
     if (existing() != nullptr) {
-      fail_with(native_error(GrpcCode::kAlreadyExists, "NAMESPACE_EXISTS",
+      fail_with(native_error(GrpcCode::kAlreadyExists, reason::kNamespaceExists,
                              fmt::format("the namespace {} exists already", name)));
     } else if (const Namespace* const other = namespaces.overlapping(record.prefix)) {
-      fail_with(native_error(GrpcCode::kFailedPrecondition, "PREFIX_OVERLAPS",
+      fail_with(native_error(GrpcCode::kFailedPrecondition, reason::kPrefixOverlaps,
                              fmt::format("the prefix overlaps that of the namespace {}; a prefix NAME/ also takes "
                                          "NAME.dead/, NAME.once/ and NAME.workers/",
                                          other->name)));
     } else if (namespaces.all().size() >= kNamespacesMax) {
-      fail_with(
-          native_error(GrpcCode::kFailedPrecondition, "TOO_MANY_NAMESPACES", "a cluster has at most 5,000 namespaces"));
+      fail_with(native_error(GrpcCode::kFailedPrecondition, reason::kTooManyNamespaces,
+                             "a cluster has at most 5,000 namespaces"));
     } else if (const ErrorId error = change.add_namespace(name, record); error != ErrorId::kNone) {
       fail_with(native_error(error));
     }
@@ -170,7 +171,7 @@ class UpdateNamespaceCall final : public NamespaceChangeCall<v1::UpdateNamespace
       const bool changes_move = !request().closed() || space->move.is_draining();
       if (space->move.blocks_writes() && changes_move) return fail_for_move(*space);
       if (space->is_closed && !request().closed() && has_moved_by_old_marker(space->name)) {
-        return fail_with(native_error(GrpcCode::kFailedPrecondition, "MOVE_CONFLICT",
+        return fail_with(native_error(GrpcCode::kFailedPrecondition, reason::kMoveConflict,
                                       fmt::format("the namespace {} has moved to another cluster", space->name)));
       }
       record.is_closed = request().closed();

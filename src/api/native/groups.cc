@@ -14,6 +14,7 @@
 #include "base/assert.h"
 #include "base/key_layout.h"
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
 #include "coordination/work/pool_records.h"
@@ -45,11 +46,11 @@ std::optional<std::string_view> validate_group_name(const std::string& group) {
 
 v1::Error read_error(ErrorId error) {
   if (error == ErrorId::kCompacted) {
-    return native_error(GrpcCode::kOutOfRange, "COMPACTED",
+    return native_error(GrpcCode::kOutOfRange, reason::kCompacted,
                         "that revision has been compacted: start again at the first page");
   }
   if (error == ErrorId::kFutureRevision) {
-    return native_error(GrpcCode::kOutOfRange, "PLACE_UNKNOWN", "the cluster has not reached that revision");
+    return native_error(GrpcCode::kOutOfRange, reason::kPlaceUnknown, "the cluster has not reached that revision");
   }
   return native_error(error);
 }
@@ -120,9 +121,9 @@ class ViewGroupCall final : public SlicedCall, public KeyspaceListener {
     if (!request_.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
       fail(native_error(ErrorId::kMalformed));
     } else if (const auto why = validate_group_name(request_.group())) {
-      fail(native_error(GrpcCode::kInvalidArgument, coordination::kInvalidNameReason, *why));
+      fail(native_error(GrpcCode::kInvalidArgument, reason::kInvalidName, *why));
     } else if (request_.count() > kViewMembersMax || request_.number() < 0) {
-      fail(native_error(GrpcCode::kInvalidArgument, coordination::kInvalidRequestReason,
+      fail(native_error(GrpcCode::kInvalidArgument, reason::kInvalidRequest,
                         "at most 10,000 members fit into one page, and the number must not be negative"));
     } else {
       page_size_ = static_cast<int>(request_.count() == 0 ? kDefaultPageSize : request_.count());
@@ -175,10 +176,9 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
       fail(native_error(ErrorId::kMalformed));
     } else if (const auto why = validate_group_name(request.group())) {
-      fail(native_error(GrpcCode::kInvalidArgument, coordination::kInvalidNameReason, *why));
+      fail(native_error(GrpcCode::kInvalidArgument, reason::kInvalidName, *why));
     } else if (request.number() < 0) {
-      fail(native_error(GrpcCode::kInvalidArgument, coordination::kInvalidRequestReason,
-                        "the number must not be negative"));
+      fail(native_error(GrpcCode::kInvalidArgument, reason::kInvalidRequest, "the number must not be negative"));
     } else if (feeds_.watchers() >= kWatchStreamsMax) {
       fail(native_error(ErrorId::kTooManyRequests));
     } else if (!add_watch()) {

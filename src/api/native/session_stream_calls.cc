@@ -7,6 +7,7 @@
 
 #include "api/call/stream_call.h"
 #include "base/mark.h"
+#include "base/reasons.h"
 
 namespace conclave::api {
 namespace {
@@ -284,12 +285,12 @@ constinit const Handler kElectionsObserveHandler = make_call_with<ObserveElectio
 
 net::GrpcStatus status_with_retry_delay(Context& context, const v1::Error& error) {
   net::GrpcStatus status = status_of(error);
-  if (error.reason() == kOverloadedReason) status.retry_after = context.retry_after();
+  if (error.reason() == reason::kOverloaded) status.retry_after = context.retry_after();
   return status;
 }
 
 v1::Error overloaded_error(std::string_view why) {
-  return native_error(GrpcCode::kResourceExhausted, kOverloadedReason, why);
+  return native_error(GrpcCode::kResourceExhausted, reason::kOverloaded, why);
 }
 
 }  // namespace conclave::api

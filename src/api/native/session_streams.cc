@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "base/reasons.h"
 
 namespace conclave::api {
 namespace {
@@ -94,7 +95,7 @@ bool SessionStreams::track_request(StreamId id, const v1::SessionRequest& reques
   if (!expects_response(operation)) return true;
   if (stream.pending_operations.size() >= kOperationsPerStreamMax) {
     REACHED(session_operations_refused);
-    count_operation(operation, kOverloadedReason);
+    count_operation(operation, reason::kOverloaded);
     return false;
   }
   if (attaches_session(operation)) ++stream.pending_attach_count;

@@ -14,6 +14,7 @@
 #include "api/native/session_stream_calls.h"
 #include "api/native/sessions_host.h"
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "conclave/v1/election.pb.h"
 #include "conclave/v1/lock.pb.h"
 #include "conclave/v1/session.pb.h"
@@ -26,20 +27,17 @@ namespace protobuf = google::protobuf;
 using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
-constexpr std::string_view kClaimLostReason = "CLAIM_LOST";
-constexpr std::string_view kNotAttachedReason = "NOT_ATTACHED";
-
 // Returns the error for a call whose session ended or moved while the call was waiting.
 v1::Error error_of(const v1::SessionEnded& ended) {
   switch (ended.reason()) {
     case v1::SessionEnded::TAKEN_OVER:
-      return native_error(GrpcCode::kFailedPrecondition, kTakenOverReason,
+      return native_error(GrpcCode::kFailedPrecondition, reason::kTakenOver,
                           "a later incarnation has taken over the session");
     case v1::SessionEnded::MOVED:
-      return native_error(GrpcCode::kUnavailable, kUnknownOutcomeReason,
+      return native_error(GrpcCode::kUnavailable, reason::kUnknownOutcome,
                           "retry on another server with the same sequence number");
     default:
-      return native_error(GrpcCode::kNotFound, coordination::kSessionExpiredReason,
+      return native_error(GrpcCode::kNotFound, reason::kSessionExpired,
                           "the session has ended, and with it all it owned");
   }
 }
@@ -68,7 +66,7 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
       return coordination::refusal_of(check.error());
     }
     if (required_event_stream_ && !host_.streams().has_event_stream(*required_event_stream_)) {
-      return coordination::Refusal{GrpcCode::kFailedPrecondition, kNotAttachedReason,
+      return coordination::Refusal{GrpcCode::kFailedPrecondition, reason::kNotAttached,
                                    "the session's event stream is not on this server"};
     }
     return std::nullopt;
@@ -294,7 +292,7 @@ class AwaitGrantCall : public SessionCall {
       if (claim.name() != lost.name() || !matches_token(claim, lost.token())) continue;
       REACHED(claim_lost_while_waiting);
       withdraw();
-      fail(native_error(GrpcCode::kNotFound, kClaimLostReason,
+      fail(native_error(GrpcCode::kNotFound, reason::kClaimLost,
                         "the claim on " + lost.name() + " was deleted while it waited; nothing is left of the others"));
       return;
     }
@@ -317,7 +315,7 @@ class AcquireCall final : public AwaitGrantCall {
     answers_when_claimed_ = from.answer_when_claimed();
     // With answer_when_claimed the call ends before the wait does, so it could not report a timeout.
     if (answers_when_claimed_ && request().acquire().up_to_ms() > 0) {
-      return fail(native_error(GrpcCode::kInvalidArgument, coordination::kInvalidRequestReason,
+      return fail(native_error(GrpcCode::kInvalidArgument, reason::kInvalidRequest,
                                "up_to_ms cannot be combined with answer_when_claimed: cancel the operation instead"));
     }
     attach_and_submit(from.identity());

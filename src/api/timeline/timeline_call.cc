@@ -9,6 +9,7 @@
 
 #include "api/call/call.h"
 #include "api/timeline/timeline.h"
+#include "base/reasons.h"
 #include "conclave/v1/timeline.pb.h"
 #include "coordination/common/recipe.h"
 #include "coordination/schedule/schedule_records.h"
@@ -158,7 +159,7 @@ class TimelineQueryCall final : public UnaryCall, public TimerTarget {
     v1::TimelineQuery request;
     if (!parse(message, request)) return;
     if (const std::string fault = read_request(request); !fault.empty()) {
-      return finish(status_of(native_error(keyspace::GrpcCode::kInvalidArgument, "INVALID_REQUEST", fault)));
+      return finish(status_of(native_error(keyspace::GrpcCode::kInvalidArgument, reason::kInvalidRequest, fault)));
     }
     if (!timeline_.is_on()) {
       v1::TimelinePage page;

@@ -1,5 +1,7 @@
 #include "coordination/common/refusal.h"
 
+#include "base/reasons.h"
+
 namespace conclave::coordination {
 
 using keyspace::ErrorId;
@@ -9,58 +11,63 @@ Refusal refusal_of(ErrorId error) {
   switch (error) {
     case ErrorId::kNoLeader:
     case ErrorId::kTimeout:
-      return {kUnavailable, "NO_QUORUM", "no leader was reached in time; nothing was done: try again"};
+      return {kUnavailable, reason::kNoQuorum, "no leader was reached in time; nothing was done: try again"};
     case ErrorId::kLeaderChanged:
-      return {kUnavailable, "NO_QUORUM", "this server installed a snapshot; nothing was done: try again"};
+      return {kUnavailable, reason::kNoQuorum, "this server installed a snapshot; nothing was done: try again"};
     case ErrorId::kTooManyRequests:
-      return {kResourceExhausted, "OVERLOADED", "the server is overloaded; nothing was done: try again later"};
+      return {kResourceExhausted, reason::kOverloaded, "the server is overloaded; nothing was done: try again later"};
     case ErrorId::kNoSpace:
-      return {kResourceExhausted, "NO_SPACE", "the quota is used up; nothing was done: delete keys or raise the quota"};
+      return {kResourceExhausted, reason::kNoSpace,
+              "the quota is used up; nothing was done: delete keys or raise the quota"};
     case ErrorId::kDiskFull:
-      return {kResourceExhausted, "NO_SPACE", "the leader's disk is full; nothing was done: free some space there"};
+      return {kResourceExhausted, reason::kNoSpace,
+              "the leader's disk is full; nothing was done: free some space there"};
     case ErrorId::kNamespaceStoredBytes:
-      return {kResourceExhausted, "NO_SPACE",
+      return {kResourceExhausted, reason::kNoSpace,
               "the namespace's quota is used up; nothing was done: delete keys or have the quota raised"};
     case ErrorId::kNamespaceSessions:
-      return {kResourceExhausted, "NO_SPACE", "the namespace has reached its limit of sessions; nothing was done"};
+      return {kResourceExhausted, reason::kNoSpace,
+              "the namespace has reached its limit of sessions; nothing was done"};
     case ErrorId::kNamespaceLeases:
-      return {kResourceExhausted, "NO_SPACE", "the namespace has reached its limit of leases; nothing was done"};
+      return {kResourceExhausted, reason::kNoSpace, "the namespace has reached its limit of leases; nothing was done"};
     case ErrorId::kNamespaceWriteRate:
-      return {kResourceExhausted, "OVERLOADED", "the namespace writes faster than its write rate; nothing was done"};
+      return {kResourceExhausted, reason::kOverloaded,
+              "the namespace writes faster than its write rate; nothing was done"};
     case ErrorId::kNamespaceWatches:
-      return {kResourceExhausted, "OVERLOADED", "the namespace has reached its limit of watches on this server"};
+      return {kResourceExhausted, reason::kOverloaded, "the namespace has reached its limit of watches on this server"};
     case ErrorId::kNamespaceWaiters:
-      return {kResourceExhausted, "OVERLOADED",
+      return {kResourceExhausted, reason::kOverloaded,
               "the namespace has reached its limit of waiters on this server; nothing was done"};
     case ErrorId::kNamespaceClosed:
-      return {kPermissionDenied, "NAMESPACE_CLOSED",
+      return {kPermissionDenied, reason::kNamespaceClosed,
               "the namespace is closed, as it is when it moves to another cluster"};
     case ErrorId::kCorrupt:
-      return {kDataLoss, "CORRUPT", "the cluster refuses writes until an operator clears its CORRUPT alarm"};
+      return {kDataLoss, reason::kCorrupt, "the cluster refuses writes until an operator clears its CORRUPT alarm"};
     case ErrorId::kSessionExpired:
     case ErrorId::kLeaseNotFound:
-      return {kNotFound, "SESSION_EXPIRED", "the session has ended"};
+      return {kNotFound, reason::kSessionExpired, "the session has ended"};
     case ErrorId::kStaleIncarnation:
-      return {kFailedPrecondition, "TAKEN_OVER", "a later incarnation has taken over the session"};
+      return {kFailedPrecondition, reason::kTakenOver, "a later incarnation has taken over the session"};
     case ErrorId::kPermissionDenied:
-      return {kPermissionDenied, "PERMISSION_DENIED", "the user does not have the permission that this needs"};
+      return {kPermissionDenied, reason::kPermissionDenied, "the user does not have the permission that this needs"};
     case ErrorId::kUserEmpty:
-      return {kUnauthenticated, "UNAUTHENTICATED", "access control is enabled, and the call names no user"};
+      return {kUnauthenticated, reason::kUnauthenticated, "access control is enabled, and the call names no user"};
     case ErrorId::kAuthOldRevision:
-      return {kUnauthenticated, "UNAUTHENTICATED", "users or roles changed during the call: log in and try again"};
+      return {kUnauthenticated, reason::kUnauthenticated,
+              "users or roles changed during the call: log in and try again"};
     case ErrorId::kInvalidAuthToken:
-      return {kUnauthenticated, "UNAUTHENTICATED", "the token or password is not valid: log in again"};
+      return {kUnauthenticated, reason::kUnauthenticated, "the token or password is not valid: log in again"};
     case ErrorId::kMalformed:
       return invalid_request("the request cannot be decoded");
     default:
-      return {keyspace::grpc_code(error), "INVALID_REQUEST", keyspace::error_text(error)};
+      return {keyspace::grpc_code(error), reason::kInvalidRequest, keyspace::error_text(error)};
   }
 }
 
 Refusal retryable_refusal_of(ErrorId error) {
   const Refusal refusal = refusal_of(error);
-  if (refusal.reason == "OVERLOADED" || refusal.reason == "NO_SPACE") return refusal;
-  return {kUnavailable, "NO_QUORUM", refusal.message};
+  if (refusal.reason == reason::kOverloaded || refusal.reason == reason::kNoSpace) return refusal;
+  return {kUnavailable, reason::kNoQuorum, refusal.message};
 }
 
 v1::Error native_error(keyspace::GrpcCode code, std::string_view reason, std::string_view message) {

@@ -4,6 +4,7 @@
 
 #include <string_view>
 
+#include "base/reasons.h"
 #include "conclave/v1/session.pb.h"
 #include "keyspace/common/errors.h"
 
@@ -16,7 +17,7 @@ struct Refusal {
 };
 
 inline constexpr Refusal kUnknownOutcome{
-    keyspace::GrpcCode::kUnavailable, "UNKNOWN_OUTCOME",
+    keyspace::GrpcCode::kUnavailable, reason::kUnknownOutcome,
     "the request may or may not have taken effect: retry it, in a session with the same sequence number"};
 
 // The request must have had no effect. Use kUnknownOutcome for a write that timed out.
@@ -26,15 +27,11 @@ inline constexpr Refusal kUnknownOutcome{
 [[nodiscard]] Refusal retryable_refusal_of(keyspace::ErrorId error);
 
 [[nodiscard]] inline Refusal invalid_request(std::string_view message) {
-  return {keyspace::GrpcCode::kInvalidArgument, "INVALID_REQUEST", message};
+  return {keyspace::GrpcCode::kInvalidArgument, reason::kInvalidRequest, message};
 }
 
 [[nodiscard]] v1::Error native_error(keyspace::GrpcCode code, std::string_view reason, std::string_view message);
 [[nodiscard]] v1::Error native_error(const Refusal& refusal);
 [[nodiscard]] v1::Error native_error(keyspace::ErrorId error);
-
-inline constexpr std::string_view kInvalidRequestReason = "INVALID_REQUEST";
-inline constexpr std::string_view kInvalidNameReason = "INVALID_NAME";
-inline constexpr std::string_view kSessionExpiredReason = "SESSION_EXPIRED";
 
 }  // namespace conclave::coordination

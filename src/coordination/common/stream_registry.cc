@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "base/reasons.h"
 
 namespace conclave::coordination {
 
@@ -62,7 +63,8 @@ std::optional<std::vector<StreamId>> StreamRegistry::add(StreamId id, SessionId 
     return std::nullopt;
   }
   if (!stream->sessions.contains(session_id) && stream->sessions.size() >= sessions_per_stream_max_) {
-    refuse(id, session_id, 0, {kResourceExhausted, "OVERLOADED", "too many sessions are attached to this stream"});
+    refuse(id, session_id, 0,
+           {kResourceExhausted, reason::kOverloaded, "too many sessions are attached to this stream"});
     return std::nullopt;
   }
   Session& session = sessions_[session_id];

@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "base/reasons.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/common/recipe.h"
 #include "coordination/election/elections.h"
@@ -120,10 +121,10 @@ class HandOverCall final : public ReadModifyWriteCall {
     const keyspace::KeyspaceView state = view();
     const ElectionClaims claims = election_claims_of(state, request_.name());
     if (!claims.owner || claims.owner->create.value() != request_.token()) {
-      return refuse(GrpcCode::kFailedPrecondition, "NOT_OWNER", "the token is not that of the current leader");
+      return refuse(GrpcCode::kFailedPrecondition, reason::kNotOwner, "the token is not that of the current leader");
     }
     if (!is_term(state, *claims.owner)) {
-      return refuse(GrpcCode::kFailedPrecondition, "NOT_OWNER", "the name is held as a lock, not as an election");
+      return refuse(GrpcCode::kFailedPrecondition, reason::kNotOwner, "the name is held as a lock, not as an election");
     }
     CommandBuilder command;
     end_term(state, *claims.owner, command);
@@ -132,10 +133,10 @@ class HandOverCall final : public ReadModifyWriteCall {
       // New claims queue behind the successor's, so it stays next as long as it exists.
       command.if_create_revision(claims.next->key, claims.next->create);
     } else if (claims.claims > 1) {
-      return refuse(GrpcCode::kFailedPrecondition, "FOREIGN_WAITERS",
+      return refuse(GrpcCode::kFailedPrecondition, reason::kForeignWaiters,
                     "clients of etcd's recipe are waiting and cannot be bypassed");
     } else if (!elect(state, successor, command)) {
-      return refuse(GrpcCode::kNotFound, "NO_CANDIDATE", "that session is not a candidate in the election");
+      return refuse(GrpcCode::kNotFound, reason::kNoCandidate, "that session is not a candidate in the election");
     }
     write_command(command.build());
     return true;

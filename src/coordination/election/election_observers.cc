@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 
@@ -23,13 +24,13 @@ constexpr Duration kCandidatesRetryDelay = std::chrono::milliseconds(1);
 
 void ElectionObservers::observe(StreamId stream, SessionId session, const v1::ObserveElection& request) {
   if (const auto why = validate_name(request.name())) {
-    refuse(stream, session, request.name(), {kInvalidArgument, "INVALID_NAME", *why});
+    refuse(stream, session, request.name(), {kInvalidArgument, reason::kInvalidName, *why});
     return;
   }
   auto& observations = observations_by_stream_[stream];
   if (observations.size() >= kObservationsPerStreamMax && !observations.contains({session, request.name()})) {
     refuse(stream, session, request.name(),
-           {kResourceExhausted, "OVERLOADED", "the stream observes too many elections"});
+           {kResourceExhausted, reason::kOverloaded, "the stream observes too many elections"});
     return;
   }
   observations.emplace(session, request.name());

@@ -1,6 +1,7 @@
 #include "coordination/election/election_operations.h"
 
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
@@ -14,7 +15,7 @@ using enum keyspace::GrpcCode;
 // After this many conflicts with concurrent changes, Resign stops trying to elect a successor in the same entry.
 constexpr uint32_t kConflictRetriesMax = 8;
 
-constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER", "the token is not that of the current leader"};
+constexpr Refusal kNotOwner{kFailedPrecondition, reason::kNotOwner, "the token is not that of the current leader"};
 
 int64_t token_of(const v1::SessionRequest& request) {
   return request.has_transfer() ? request.transfer().token() : request.resign().token();
@@ -50,7 +51,7 @@ Outcome CampaignOperation::on_applied(const OperationContext& context, bool) {
 }
 
 Outcome CampaignOperation::on_guard_failed(const OperationContext&, uint64_t) {
-  return Refusal{kAlreadyExists, "ALREADY_HELD", "the session has a claim on that name"};
+  return Refusal{kAlreadyExists, reason::kAlreadyHeld, "the session has a claim on that name"};
 }
 
 // ---- Proclaim ----
@@ -139,10 +140,10 @@ Plan ResignOrTransferOperation::plan(const OperationContext& context) {
   if (!context.is_state_current) return NeedsReadRound{};
   if (!leads) return kNotOwner;
   if (line.claims > 1) {
-    return Refusal{kFailedPrecondition, "FOREIGN_WAITERS",
+    return Refusal{kFailedPrecondition, reason::kForeignWaiters,
                    "clients of etcd's recipe are waiting and cannot be bypassed"};
   }
-  return Refusal{kNotFound, "NO_CANDIDATE", "that session is not a candidate in the election"};
+  return Refusal{kNotFound, reason::kNoCandidate, "that session is not a candidate in the election"};
 }
 
 Outcome ResignOrTransferOperation::on_applied(const OperationContext& context, bool repeated) {
@@ -160,11 +161,12 @@ std::optional<Refusal> ResignOrTransferOperation::refusal_of_repeated_attempt(co
   const auto own = backend_.view().get(claim_key(transfer.name(), lease_of(context.session)));
   if (own && own->create.value() == transfer.token()) {
     REACHED(session_refused_before);
-    return Refusal{kNotFound, "NO_CANDIDATE", "it was refused before: that session was not a candidate"};
+    return Refusal{kNotFound, reason::kNoCandidate, "it was refused before: that session was not a candidate"};
   }
   const auto owner = oldest_direct_claim(backend_.view(), prefix, claim_prefix_end(prefix));
   if (owner && owner->lease.value() == transfer.to()) return std::nullopt;
-  return Refusal{kNotFound, "CLAIM_LOST", "the operation completed earlier, and the session is no longer the leader"};
+  return Refusal{kNotFound, reason::kClaimLost,
+                 "the operation completed earlier, and the session is no longer the leader"};
 }
 
 Outcome ResignOrTransferOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {

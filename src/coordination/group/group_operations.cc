@@ -4,6 +4,7 @@
 
 #include "base/key_layout.h"
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
@@ -14,7 +15,7 @@ namespace {
 
 using enum keyspace::GrpcCode;
 
-constexpr Refusal kNotMember{kFailedPrecondition, "NOT_MEMBER", "the session is not a member under that name"};
+constexpr Refusal kNotMember{kFailedPrecondition, reason::kNotMember, "the session is not a member under that name"};
 
 struct GroupAndMember {
   const std::string& group;
@@ -84,18 +85,18 @@ Plan JoinOperation::plan(const OperationContext& context) {
   const std::optional<keyspace::KeyValue> own = view.get(key);
   const bool is_member = own && own->lease == lease;
   if (!is_member && members().count_of(context.session) >= kMembershipsPerSessionMax) {
-    return Refusal{kFailedPrecondition, "TOO_MANY_GROUPS", "a session is a member of at most 1,024 groups"};
+    return Refusal{kFailedPrecondition, reason::kTooManyGroups, "a session is a member of at most 1,024 groups"};
   }
   const bool is_kept = own && !own->lease.is_set();
   if (is_kept || (!is_member && is_claimed(view, join.group()))) {
     if (!context.is_state_current) return NeedsReadRound{};
-    return Refusal{kFailedPrecondition, "NAME_TAKEN",
+    return Refusal{kFailedPrecondition, reason::kNameTaken,
                    is_kept ? "a key of that name exists without a lease, so it is not a member"
                            : "the group's name is in use as a lock's or an election's"};
   }
   if (own && !is_member && !join.if_free() && is_pool_worker(view, join)) {
     if (!context.is_state_current) return NeedsReadRound{};
-    return Refusal{kFailedPrecondition, "NAME_TAKEN",
+    return Refusal{kFailedPrecondition, reason::kNameTaken,
                    "that member is a pool's worker, which only a worker can replace"};
   }
   if (own && !is_member && join.if_free()) {

@@ -9,6 +9,7 @@
 
 #include "access/check.h"
 #include "base/assert.h"
+#include "base/reasons.h"
 #include "base/time.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/refusal.h"
@@ -93,11 +94,11 @@ class InspectionCall {
   }
   [[nodiscard]] bool check_name(const std::string& name) {
     const std::optional<std::string_view> name_error = validate_name(name);
-    if (name_error) fail(native_error(keyspace::GrpcCode::kInvalidArgument, kInvalidNameReason, *name_error));
+    if (name_error) fail(native_error(keyspace::GrpcCode::kInvalidArgument, reason::kInvalidName, *name_error));
     return !name_error;
   }
   [[nodiscard]] bool check(bool holds, std::string_view error_message) {
-    if (!holds) fail(native_error(keyspace::GrpcCode::kInvalidArgument, kInvalidRequestReason, error_message));
+    if (!holds) fail(native_error(keyspace::GrpcCode::kInvalidArgument, reason::kInvalidRequest, error_message));
     return holds;
   }
   // Checks the fields that the requests for lists of names have in common.
@@ -126,7 +127,7 @@ class ReadModifyWriteCall : public InspectionCall {
   void applied(const keyspace::Reply& reply) final {
     if (reply.error == keyspace::ErrorId::kGuardFailed || reply.error == keyspace::ErrorId::kLeaseNotFound) {
       if (++conflicts_ < kConflictsMax) return begin();
-      fail(native_error(keyspace::GrpcCode::kResourceExhausted, "OVERLOADED",
+      fail(native_error(keyspace::GrpcCode::kResourceExhausted, reason::kOverloaded,
                         "others keep changing what this call needs: try again later"));
     } else if (reply.error != keyspace::ErrorId::kNone) {
       fail(native_error(reply.error));

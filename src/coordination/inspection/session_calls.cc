@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "base/reasons.h"
 #include "coordination/common/retired_sessions.h"
 #include "coordination/inspection/named_calls.h"
 #include "keyspace/tables/clearance.h"
@@ -23,7 +24,7 @@ constexpr uint32_t kDetailedSessionsMax = 100;
 constexpr size_t kPageBytesMax = size_t{1} << 20;
 
 v1::Error no_such_session() {
-  return native_error(GrpcCode::kNotFound, kSessionExpiredReason, "the session does not exist or has ended");
+  return native_error(GrpcCode::kNotFound, reason::kSessionExpired, "the session does not exist or has ended");
 }
 
 // The base of calls that add the remaining TTL and the claims to descriptions of sessions.

@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "coordination/claims/owned_claim.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
@@ -22,9 +23,6 @@ using keyspace::GrpcCode;
 
 // ForceRelease polls at this interval to see whether the holder has released the lock voluntarily.
 constexpr Duration kReleasePollInterval = std::chrono::milliseconds(100);
-
-constexpr std::string_view kNotHeldReason = "NOT_HELD";
-constexpr std::string_view kNotASessionReason = "NOT_A_SESSION";
 
 void add_age(InspectionHost& host, const std::string& name, v1::LockClaim& claim) {
   host.ages().of_claim(host.now(), name, Revision(claim.token())).write_to(claim);
@@ -121,10 +119,10 @@ class RequestReleaseCall final : public NamedResourceCall<v1::RequestReleaseOfLo
     if (!owner) {
       fail_as_not_held();
     } else if (!claim_) {
-      fail(native_error(GrpcCode::kFailedPrecondition, kNotASessionReason,
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotASession,
                         fmt::format("{} is a member of a group, and no claim of a lock", owner->key)));
     } else if (!claim_->is_session) {
-      fail(native_error(GrpcCode::kFailedPrecondition, kNotASessionReason,
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotASession,
                         fmt::format("{} is held by a client of etcd's recipe, which cannot be asked", claim_->key)));
     } else {
       write_command(encode_release_request(*claim_, request().note()));
@@ -145,7 +143,7 @@ class RequestReleaseCall final : public NamedResourceCall<v1::RequestReleaseOfLo
 
  private:
   void fail_as_not_held() {
-    fail(native_error(GrpcCode::kNotFound, kNotHeldReason, fmt::format("nobody holds {}", request().name())));
+    fail(native_error(GrpcCode::kNotFound, reason::kNotHeld, fmt::format("nobody holds {}", request().name())));
   }
   std::optional<OwnedClaim> claim_;
 };

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
@@ -43,7 +44,7 @@ Outcome track_claims(SessionsBackend& backend, SessionClaims& claims, const Oper
   }
   if (!exists) {
     REACHED(session_claim_lost_before_answer);
-    return Refusal{kNotFound, "CLAIM_LOST", "the operation completed earlier, and its claims no longer exist"};
+    return Refusal{kNotFound, reason::kClaimLost, "the operation completed earlier, and its claims no longer exist"};
   }
   if (waits) return Queued{.response = std::move(out)};
   return out;
@@ -104,14 +105,14 @@ Plan AcquireOperation::plan(const OperationContext& context) {
   const keyspace::View& view = backend_.view();
   const LeaseId lease = lease_of(context.session);
   if (acquire.at_once() > 1 && backend_.feature_level() < kSharedLocksFeatureLevel) {
-    return Refusal{kFailedPrecondition, "NOT_YET",
+    return Refusal{kFailedPrecondition, reason::kNotYet,
                    "shared locks need feature level 2: upgrade all servers and, if the level is held, run `conclave "
                    "setting feature-level raise`"};
   }
   if (context.names.size() > 1 && !acquire.while_holding()) {
     const bool holds_others = context.has_other_claims_in_flight || claims_.count_of(context.session) > 0;
     if (holds_others) {
-      return Refusal{kFailedPrecondition, "HOLDS_OTHERS",
+      return Refusal{kFailedPrecondition, reason::kHoldsOthers,
                      "the session has claims, and could deadlock with another: release them or say while_holding"};
     }
     if (!context.are_claims_loaded) return NeedsClaimsLoaded{};
@@ -123,9 +124,9 @@ Plan AcquireOperation::plan(const OperationContext& context) {
       if (*free) continue;
       if (!context.is_state_current) return NeedsReadRound{};
       if (claims_.find(context.session, name) != nullptr) {
-        return Refusal{kAlreadyExists, "ALREADY_HELD", "the session has a claim on that name"};
+        return Refusal{kAlreadyExists, reason::kAlreadyHeld, "the session has a claim on that name"};
       }
-      return Refusal{kAborted, "WOULD_BLOCK", "the lock is held or has waiters"};
+      return Refusal{kAborted, reason::kWouldBlock, "the lock is held or has waiters"};
     }
   }
   CommandBuilder command;
@@ -160,12 +161,12 @@ Outcome AcquireOperation::on_applied(const OperationContext& context, bool) {
 
 Outcome AcquireOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
   if (guard < context.names.size()) {
-    return Refusal{kAlreadyExists, "ALREADY_HELD", "the session has a claim on that name"};
+    return Refusal{kAlreadyExists, reason::kAlreadyHeld, "the session has a claim on that name"};
   }
   // Of the claims that are tried together, one is created in each round. If the lock is shared, the rest may still fit.
   const uint32_t holders = std::min<uint32_t>(context.request.acquire().at_once(), kHolderLimitMax);
   if (context.conflicts + 1 < kConflictRetriesMax + (holders > 1 ? holders : 0)) return Replan{};
-  return Refusal{kAborted, "WOULD_BLOCK", "the lock is held or has waiters"};
+  return Refusal{kAborted, reason::kWouldBlock, "the lock is held or has waiters"};
 }
 
 // ---- Release ----

@@ -5,6 +5,7 @@
 #include <string>
 #include <string_view>
 
+#include "base/reasons.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/move/move_calls.h"
 #include "coordination/move/transitions.h"
@@ -12,7 +13,7 @@
 
 namespace conclave::coordination {
 
-inline constexpr Refusal kMovesNotEnabled{keyspace::GrpcCode::kFailedPrecondition, "NOT_YET",
+inline constexpr Refusal kMovesNotEnabled{keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
                                           "moves need feature level 8: upgrade all servers and, if the level is held, "
                                           "run `conclave setting feature-level raise`"};
 
@@ -57,7 +58,7 @@ class MoveCall : public InspectionCall {
     return true;
   }
   bool refuse_as_conflict(std::string_view why) {
-    return refuse({keyspace::GrpcCode::kFailedPrecondition, "MOVE_CONFLICT", why});
+    return refuse({keyspace::GrpcCode::kFailedPrecondition, reason::kMoveConflict, why});
   }
 
  private:
@@ -70,7 +71,8 @@ class MoveCall : public InspectionCall {
     const keyspace::Namespace* const space = host().keyspace().namespaces().named(request_.expected().name());
     if (space != nullptr && is_as_expected(site_of(host()), *space, request_.expected()))
       return run_move_step(*space, units);
-    return refuse({keyspace::GrpcCode::kFailedPrecondition, "GUARD_FAILED", "the move has gone on in the meantime"});
+    return refuse(
+        {keyspace::GrpcCode::kFailedPrecondition, reason::kGuardFailed, "the move has gone on in the meantime"});
   }
   void applied(const keyspace::Reply& reply) final {
     using enum keyspace::ErrorId;

@@ -1,6 +1,7 @@
 // The calls that moving a namespace needs (conclave/v1/move.proto).
 #pragma once
 
+#include "base/reasons.h"
 #include "coordination/inspection/inspection_call.h"
 
 namespace conclave::coordination {
@@ -20,7 +21,7 @@ extern const InspectionFactory kRaiseRevision;
 extern const InspectionFactory kImportFacts;
 extern const InspectionFactory kClearFacts;
 
-inline constexpr Refusal kNoSuchNamespace{keyspace::GrpcCode::kNotFound, "NO_SUCH_NAMESPACE",
+inline constexpr Refusal kNoSuchNamespace{keyspace::GrpcCode::kNotFound, reason::kNoSuchNamespace,
                                           "there is no such namespace"};
 
 }  // namespace conclave::coordination

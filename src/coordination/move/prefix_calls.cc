@@ -5,6 +5,7 @@
 #include <string_view>
 
 #include "base/key_layout.h"
+#include "base/reasons.h"
 #include "conclave/v1/move.pb.h"
 #include "coordination/move/drain.h"
 #include "coordination/move/facts.h"
@@ -17,15 +18,15 @@
 namespace conclave::coordination {
 namespace {
 
-constexpr Refusal kFactsNotEnabled{keyspace::GrpcCode::kFailedPrecondition, "NOT_YET",
+constexpr Refusal kFactsNotEnabled{keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
                                    "this needs feature level 7: upgrade all servers and, if the level is held, run "
                                    "`conclave setting feature-level raise`"};
-constexpr Refusal kFenceFailed{keyspace::GrpcCode::kFailedPrecondition, "GUARD_FAILED",
+constexpr Refusal kFenceFailed{keyspace::GrpcCode::kFailedPrecondition, reason::kGuardFailed,
                                "the fence does not hold, because another move has taken over"};
 // The move of version 0.2 asks for the holders before it touches the source, and clears the facts before it deletes
 // the keys.
 constexpr Refusal kOldMove{
-    keyspace::GrpcCode::kFailedPrecondition, "MOVE_CONFLICT",
+    keyspace::GrpcCode::kFailedPrecondition, reason::kMoveConflict,
     "this `conclave` is too old to move a namespace out of this cluster: use the servers' version"};
 
 // Returns what is wrong with the prefix, or an empty string.

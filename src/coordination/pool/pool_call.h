@@ -8,6 +8,7 @@
 
 #include <fmt/format.h>
 
+#include "base/reasons.h"
 #include "coordination/inspection/inspection_call.h"
 #include "coordination/pool/pool_commands.h"
 #include "coordination/pool/pools.h"
@@ -24,7 +25,7 @@ class PoolCall : public ReadModifyWriteCall {
   void on_request(ByteView message) final {
     if (!parse_request(message, request_)) return;
     const std::optional<std::string_view> why = validate_pool_name(pool());
-    if (why) return fail(native_error(keyspace::GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
+    if (why) return fail(native_error(keyspace::GrpcCode::kInvalidArgument, reason::kInvalidName, *why));
     if (validate_request()) read();
   }
   // Validates the rest of the request. If it returns false, it must have ended the call.
@@ -32,7 +33,7 @@ class PoolCall : public ReadModifyWriteCall {
   bool run_step(uint32_t& units) final {
     const std::optional<v1::PoolSettings> settings = pool_settings(view(), pool());
     if (!settings && needs_pool()) {
-      fail(native_error(keyspace::GrpcCode::kNotFound, "NO_POOL", fmt::format("there is no pool {}", pool())));
+      fail(native_error(keyspace::GrpcCode::kNotFound, reason::kNoPool, fmt::format("there is no pool {}", pool())));
       return true;
     }
     return run_pool_step(units, settings.value_or(v1::PoolSettings()));
@@ -52,7 +53,8 @@ class PoolCall : public ReadModifyWriteCall {
   [[nodiscard]] const Planner* planner() const { return host().pools().find(pool()); }
   [[nodiscard]] const Pools& pools() const { return host().pools(); }
   void fail_as_deleted() {
-    fail(native_error(keyspace::GrpcCode::kNotFound, "NO_POOL", fmt::format("the pool {} is being deleted", pool())));
+    fail(native_error(keyspace::GrpcCode::kNotFound, reason::kNoPool,
+                      fmt::format("the pool {} is being deleted", pool())));
   }
   [[nodiscard]] bool check_waits(uint32_t delay_ms, uint32_t rejoin_ms) {
     return check(delay_ms <= kPoolDelayMsMax, "a delay is at most a minute") &&

@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 #include <google/protobuf/util/message_differencer.h>
 
+#include "base/reasons.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
@@ -63,14 +64,14 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
       // A new cluster reaches the feature level within moments, so wait for it.
       host().set_timer(host().now() + kFeatureLevelPollInterval);
     } else if (host().feature_level() < kPoolsFeatureLevel) {
-      fail(native_error(GrpcCode::kFailedPrecondition, "NOT_YET",
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotYet,
                         "pools need feature level 3: upgrade all servers and, if the level is held, run `conclave "
                         "setting feature-level raise`"));
     } else if (is_queue(view(), pool())) {
-      fail(native_error(GrpcCode::kFailedPrecondition, "IS_A_QUEUE", fmt::format("{} is a queue", pool())));
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kIsAQueue, fmt::format("{} is a queue", pool())));
     } else if (!view().get(pool_key(pool()))) {
       if (room_for(view(), keyspace::Limit::kPools, pool()) <= 0) {
-        fail(native_error(GrpcCode::kResourceExhausted, "TOO_MANY_POOLS",
+        fail(native_error(GrpcCode::kResourceExhausted, reason::kTooManyPools,
                           "the namespace has reached its limit of pools, which is at most 1,000"));
       } else {
         write_command(encode_create_pool(pool(), request().settings()));
@@ -80,7 +81,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
       created.set_existed(true);
       answer(created.SerializeAsString());
     } else {
-      fail(native_error(GrpcCode::kFailedPrecondition, "POOL_DIFFERS",
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kPoolDiffers,
                         settings.ends()
                             ? fmt::format("the pool {} is being deleted", pool())
                             : fmt::format("there is a pool {} with other settings: {}", pool(), encode(settings))));
@@ -132,7 +133,7 @@ class RetryItemsCall final : public PoolCall<v1::RetryItems> {
     if (host().feature_level() < kTimersFeatureLevel) {
       fail(native_error(kQueueControlsNotEnabled));
     } else if (!item.empty() && !may_be_held_back(item)) {
-      fail(native_error(GrpcCode::kFailedPrecondition, "NOT_HELD_BACK",
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotHeldBack,
                         fmt::format("{} has no item {} that is held back", pool(), item)));
     } else {
       retried_.set_items(item.empty() ? static_cast<int64_t>(planner()->unserved()[v1::HELD_BACK]) : 1);
@@ -296,19 +297,19 @@ class MoveItemCall final : public PoolCall<v1::MoveItem> {
     const bool is_release = may_be_held_back(item) && host().feature_level() >= kTimersFeatureLevel;
     move_response_.set_from(owner ? owner->worker : "");
     if (to == nullptr) {
-      fail(native_error(GrpcCode::kNotFound, "NO_WORKER",
+      fail(native_error(GrpcCode::kNotFound, reason::kNoWorker,
                         fmt::format("nobody serves {} as {}", pool(), request().to())));
     } else if (!owner && !is_release) {
-      fail(native_error(GrpcCode::kFailedPrecondition, "NOT_OWNED",
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotOwned,
                         fmt::format("{} of {} has no owner to recall it from", item, pool())));
     } else if (owner && owner->worker == request().to() && owner->next.empty()) {
       done();
     } else if (settings.ends()) {
       fail_as_deleted();
     } else if (owner && (item_created_at(view(), pool(), item) == Revision())) {
-      fail(native_error(GrpcCode::kNotFound, "NO_ITEM", fmt::format("{} of {} has been deleted", item, pool())));
+      fail(native_error(GrpcCode::kNotFound, reason::kNoItem, fmt::format("{} of {} has been deleted", item, pool())));
     } else if (const std::string why = why_no_room(*to, owner); !why.empty()) {
-      fail(native_error(GrpcCode::kFailedPrecondition, "WORKER_HAS_NO_ROOM",
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kWorkerHasNoRoom,
                         fmt::format("the worker {} of {} {}", to->name, pool(), why)));
     } else if (!owner) {
       write_command(encode_item_release(view(), pool(), item, request().to()));
@@ -346,7 +347,7 @@ class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
             encode_drain(view(), host().feature_level(), pool(), worker, request().undo(), has_kept_items)) {
       write_command(*command);
     } else {
-      fail(native_error(GrpcCode::kNotFound, "NO_WORKER", fmt::format("nobody serves {} as {}", pool(), worker)));
+      fail(native_error(GrpcCode::kNotFound, reason::kNoWorker, fmt::format("nobody serves {} as {}", pool(), worker)));
     }
     return true;
   }

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/group/group_operations.h"
@@ -14,9 +15,9 @@ namespace {
 
 using enum keyspace::GrpcCode;
 
-constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER",
+constexpr Refusal kNotOwner{kFailedPrecondition, reason::kNotOwner,
                             "the session does not own the item under that token, or not any more"};
-constexpr Refusal kReplaced{kFailedPrecondition, "NOT_MEMBER", "the session is not a worker under that name"};
+constexpr Refusal kReplaced{kFailedPrecondition, reason::kNotMember, "the session is not a worker under that name"};
 
 WorkerRecord record_of(const v1::Serve& serve) {
   return {.capacity = serve.has_capacity() ? serve.capacity() : kItemsPerWorkerMax,
@@ -79,17 +80,19 @@ Plan ServeOperation::plan(const OperationContext& context) {
   Refusal refusal;
   // No check of the feature level is needed, because a pool can exist only if all servers support pools.
   if (!settings || settings->ends()) {
-    refusal = {kNotFound, "NO_POOL", "there is no such pool, or it is being deleted"};
+    refusal = {kNotFound, reason::kNoPool, "there is no such pool, or it is being deleted"};
   } else if (!other.empty()) {
-    refusal = {kFailedPrecondition, "ALREADY_SERVES",
+    refusal = {kFailedPrecondition, reason::kAlreadyServes,
                "the session serves the pool under another name, or still owns items under another name"};
   } else if (own && !own->lease.is_set()) {
-    refusal = {kFailedPrecondition, "NAME_TAKEN", "a key of that name exists without a lease, so it is not a worker"};
+    refusal = {kFailedPrecondition, reason::kNameTaken,
+               "a key of that name exists without a lease, so it is not a worker"};
   } else if (own && !is_own_worker && !serve.if_free() && view.session(session_of(own->lease)) != nullptr &&
              view.system_record(worker_record_key(serve.pool(), serve.worker())) == nullptr) {
-    refusal = {kFailedPrecondition, "NAME_TAKEN", "a member of the pool's group has that name, and is not a worker"};
+    refusal = {kFailedPrecondition, reason::kNameTaken,
+               "a member of the pool's group has that name, and is not a worker"};
   } else if (!is_own_worker && members_.count_of(context.session) >= kMembershipsPerSessionMax) {
-    refusal = {kFailedPrecondition, "TOO_MANY_GROUPS", "a session is a member of at most 1,024 groups"};
+    refusal = {kFailedPrecondition, reason::kTooManyGroups, "a session is a member of at most 1,024 groups"};
   }
   if (refusal.reason.empty() && serve.update() && !is_own_worker) refusal = kReplaced;
   if (!refusal.reason.empty()) {

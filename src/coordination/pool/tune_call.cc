@@ -3,6 +3,7 @@
 
 #include <fmt/format.h>
 
+#include "base/reasons.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/pool/pool_call.h"
 #include "coordination/pool/pool_calls.h"
@@ -62,7 +63,7 @@ class TunePoolCall final : public PoolCall<v1::TunePool> {
       if (!add_weight(state, each, changes)) return;
     }
     if (changes.added > changes.removed && count_weights(state) + changes.added - changes.removed > kWeightedItemsMax) {
-      fail(native_error(keyspace::GrpcCode::kFailedPrecondition, "TOO_MANY_WEIGHTS",
+      fail(native_error(keyspace::GrpcCode::kFailedPrecondition, reason::kTooManyWeights,
                         fmt::format("at most 1,000 items of {} can have a weight other than 1", pool())));
       return;
     }
@@ -83,7 +84,7 @@ class TunePoolCall final : public PoolCall<v1::TunePool> {
     const uint32_t before = weight_of(state, pool(), wanted.item());
     const Revision created = item_created_at(state, pool(), wanted.item());
     if (created == Revision()) {
-      fail(native_error(keyspace::GrpcCode::kNotFound, "NO_ITEM",
+      fail(native_error(keyspace::GrpcCode::kNotFound, reason::kNoItem,
                         fmt::format("{} has no item {}", pool(), wanted.item())));
       return false;
     }

@@ -4,6 +4,7 @@
 #include <set>
 
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/queue/queue_commands.h"
@@ -66,7 +67,7 @@ std::optional<Refusal> refusal_to_enqueue(const keyspace::View& view, const std:
   const std::string prefix = item_key(queue, {});
   const std::string end = claim_prefix_end(prefix);
   if (added > 0 && view.count(keyspace::KeyRange::of(prefix, end)) + added > kTasksPerQueueMax) {
-    return Refusal{keyspace::GrpcCode::kResourceExhausted, "QUEUE_FULL", "a queue holds at most 1,000,000 tasks"};
+    return Refusal{keyspace::GrpcCode::kResourceExhausted, reason::kQueueFull, "a queue holds at most 1,000,000 tasks"};
   }
   return std::nullopt;
 }
@@ -198,7 +199,7 @@ Outcome EnqueueOperation::on_applied(const OperationContext& context, bool /*rep
 
 Outcome EnqueueOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
   if (guard >= static_cast<uint64_t>(context.request.enqueue_many().guards_size())) return Replan{};
-  return Refusal{keyspace::GrpcCode::kFailedPrecondition, "GUARD_FAILED",
+  return Refusal{keyspace::GrpcCode::kFailedPrecondition, reason::kGuardFailed,
                  "a guard does not hold, so nothing was enqueued"};
 }
 

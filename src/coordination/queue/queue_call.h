@@ -7,6 +7,7 @@
 
 #include <fmt/format.h>
 
+#include "base/reasons.h"
 #include "coordination/inspection/inspection_call.h"
 #include "coordination/queue/queues.h"
 #include "coordination/work/pool_records.h"
@@ -25,7 +26,7 @@ class QueueCall : public ReadModifyWriteCall {
   void on_request(ByteView message) final {
     if (!parse_request(message, request_)) return;
     const std::optional<std::string_view> why = validate_pool_name(queue());
-    if (why) return fail(native_error(keyspace::GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
+    if (why) return fail(native_error(keyspace::GrpcCode::kInvalidArgument, reason::kInvalidName, *why));
     if constexpr (requires { request_.count(); }) {
       if (!check(request_.count() <= kQueuePageEntriesMax, "at most 1,000 tasks fit into one page")) return;
     }
@@ -44,7 +45,7 @@ class QueueCall : public ReadModifyWriteCall {
   [[nodiscard]] bool check_queue() {
     if (is_queue(view(), queue())) return true;
     fail(native_error(
-        keyspace::GrpcCode::kNotFound, "NO_QUEUE",
+        keyspace::GrpcCode::kNotFound, reason::kNoQueue,
         fmt::format("there is no queue {}: `conclave queue create`, the first enqueue or the first worker declares it",
                     queue())));
     return false;

@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "base/reasons.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
@@ -118,7 +119,7 @@ class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
     } else if (text_without_pause(wanted) == kNoQueueSettings) {
       store(present);
     } else {
-      fail(native_error(GrpcCode::kFailedPrecondition, "QUEUE_DIFFERS",
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kQueueDiffers,
                         fmt::format("the queue {} has other settings: {}", queue(), encode(present))));
     }
     return true;
@@ -187,7 +188,7 @@ class DeleteQueueCall final : public QueueCall<v1::DeleteQueue> {
       return false;
     }
     if (summary->workers > 0 || summary->running > 0) {
-      fail(native_error(GrpcCode::kFailedPrecondition, "IN_USE",
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kInUse,
                         fmt::format("queue '{}' is in use (workers: {}, running tasks: {})", queue(), summary->workers,
                                     summary->running)));
     } else {

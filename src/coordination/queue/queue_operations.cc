@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
@@ -19,7 +20,7 @@ namespace {
 
 using enum keyspace::GrpcCode;
 
-constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER",
+constexpr Refusal kNotOwner{kFailedPrecondition, reason::kNotOwner,
                             "the session does not have the task under that token, or not any more"};
 // A task that the cluster's refusal failed waits at least this long, because no limit of attempts ends its retries.
 constexpr uint64_t kRefusedTaskDelayMsMin = 1000;

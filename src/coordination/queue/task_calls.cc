@@ -11,6 +11,7 @@
 
 #include <fmt/format.h>
 
+#include "base/reasons.h"
 #include "coordination/queue/blame.h"
 #include "coordination/queue/queue_call.h"
 #include "coordination/queue/queue_calls.h"
@@ -130,7 +131,7 @@ class TaskCall : public QueueCall<Request> {
   // `queue` is the request's queue or its dead-letter queue.
   virtual void on_found(const std::string& queue, const keyspace::KeyValue& task, v1::TaskDescription description) = 0;
   virtual void on_missing() {
-    this->fail(native_error(keyspace::GrpcCode::kNotFound, "NO_TASK",
+    this->fail(native_error(keyspace::GrpcCode::kNotFound, reason::kNoTask,
                             fmt::format("the queue {} has no task {}", this->queue(), this->request().task())));
   }
   bool run_step(uint32_t& /*units*/) final {
@@ -367,10 +368,10 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
       answer(retried_.SerializeAsString());
     } else if (retried_.skipped() > 0) {
       fail(native_error(
-          keyspace::GrpcCode::kFailedPrecondition, "IN_USE",
+          keyspace::GrpcCode::kFailedPrecondition, reason::kInUse,
           fmt::format("the dead task {} stays: a worker has it, or {} has a task of that name", task, queue())));
     } else {
-      fail(native_error(keyspace::GrpcCode::kNotFound, "NO_TASK",
+      fail(native_error(keyspace::GrpcCode::kNotFound, reason::kNoTask,
                         fmt::format("no task {} of {} has failed", task, queue())));
     }
     return false;

@@ -8,6 +8,7 @@
 #include <fmt/format.h>
 
 #include "base/key_layout.h"
+#include "base/reasons.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/schedule/firing.h"
@@ -22,13 +23,13 @@ namespace {
 
 using keyspace::GrpcCode;
 
-constexpr Refusal kSchedulesNotEnabled{GrpcCode::kFailedPrecondition, "NOT_YET",
+constexpr Refusal kSchedulesNotEnabled{GrpcCode::kFailedPrecondition, reason::kNotYet,
                                        "schedules need feature level 8: upgrade all servers and, if the level is "
                                        "held, run `conclave setting feature-level raise`"};
-constexpr Refusal kRunsNotEnabled{GrpcCode::kFailedPrecondition, "NOT_YET",
+constexpr Refusal kRunsNotEnabled{GrpcCode::kFailedPrecondition, reason::kNotYet,
                                   "L and a limit on the start of a run need feature level 9: upgrade all servers and, "
                                   "if the level is held, run `conclave setting feature-level raise`"};
-constexpr Refusal kTooManySchedules{GrpcCode::kResourceExhausted, "TOO_MANY_SCHEDULES",
+constexpr Refusal kTooManySchedules{GrpcCode::kResourceExhausted, reason::kTooManySchedules,
                                     "the namespace has reached its limit of schedules: remove unused ones with "
                                     "`conclave schedule delete`"};
 // A new cluster reaches the feature level within moments, so a call polls for it.
@@ -126,7 +127,7 @@ class ScheduleCall : public ReadModifyWriteCall {
     return false;
   }
   void refuse_as_missing() {
-    refuse({GrpcCode::kNotFound, "NO_SCHEDULE", fmt::format("there is no schedule {}", name())});
+    refuse({GrpcCode::kNotFound, reason::kNoSchedule, fmt::format("there is no schedule {}", name())});
   }
   // Otherwise the caller could have tasks put with the creator's permission.
   [[nodiscard]] bool check_caller_may_put(const std::string& queue) {
@@ -146,7 +147,7 @@ class ScheduleCall : public ReadModifyWriteCall {
   void on_request(ByteView message) final {
     if (!parse_request(message, request_)) return;
     const std::string_view fault = validate_schedule_name(name());
-    if (!fault.empty()) return fail(native_error(GrpcCode::kInvalidArgument, kInvalidNameReason, fault));
+    if (!fault.empty()) return fail(native_error(GrpcCode::kInvalidArgument, reason::kInvalidName, fault));
     read();
   }
   bool run_step(uint32_t& /*units*/) final {
@@ -283,7 +284,7 @@ class CreateScheduleCall final : public ScheduleChangeCall<v1::CreateSchedule> {
     if (!stored && room_for(view(), keyspace::Limit::kSchedules, name()) <= 0) {
       refuse(kTooManySchedules);
     } else if (!difference.empty() && !request().replace()) {
-      refuse({GrpcCode::kFailedPrecondition, "SCHEDULE_DIFFERS",
+      refuse({GrpcCode::kFailedPrecondition, reason::kScheduleDiffers,
               fmt::format("the schedule {} exists, and has {}: to change it, create it with the option `replace`",
                           name(), difference)});
     } else {
@@ -321,7 +322,7 @@ class RunScheduleCall final : public ScheduleCall<v1::RunSchedule> {
     auto& [definition, progress, written_at] = *stored;
     if (!check_caller_may_put(definition.queue) || !check_no_obstacle(definition)) return;
     if (would_overlap(view(), definition, progress)) {
-      refuse({GrpcCode::kFailedPrecondition, "IN_USE",
+      refuse({GrpcCode::kFailedPrecondition, reason::kInUse,
               fmt::format("the run before is not finished: wait for the task {}, or cancel it", progress.last_task)});
       return;
     }
@@ -339,7 +340,7 @@ class RunScheduleCall final : public ScheduleCall<v1::RunSchedule> {
   // The gate refuses the write if the quota is full or the namespace is closed, and knows the right words for that.
   [[nodiscard]] bool check_no_obstacle(const ScheduleDefinition& definition) {
     if (!host().backend().may_put_tasks(definition.creator, definition.queue)) {
-      return refuse({GrpcCode::kPermissionDenied, "PERMISSION_DENIED",
+      return refuse({GrpcCode::kPermissionDenied, reason::kPermissionDenied,
                      "the schedule's creator may not write to its queue; `conclave schedule set --take-over` makes "
                      "you the creator"});
     }
@@ -347,7 +348,7 @@ class RunScheduleCall final : public ScheduleCall<v1::RunSchedule> {
     if (obstacle == v1::SkippedRuns::NO_QUEUE)
       return refuse(view().get(pool_key(definition.queue)) ? kIsAPool : kTooManyQueues);
     return obstacle != v1::SkippedRuns::QUEUE_FULL ||
-           refuse({GrpcCode::kResourceExhausted, "QUEUE_FULL", "a queue holds at most 1,000,000 tasks"});
+           refuse({GrpcCode::kResourceExhausted, reason::kQueueFull, "a queue holds at most 1,000,000 tasks"});
   }
 
   v1::ScheduleRun run_;

@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "coordination/common/claim_record.h"
 #include "keyspace/common/errors.h"
 
@@ -18,7 +19,7 @@ constexpr size_t kNamesPerOperationMax = 128;
 // The first write creates revision 2, so no key has this create revision and a guard that requires it always fails.
 constexpr Revision kRevisionOfEmptyKeyspace(1);
 // This refusal is final. Libraries up to 0.2.0 retry a transient one for ever, which can hold up their releases.
-constexpr Refusal kTooManyClaims{kFailedPrecondition, "TOO_MANY_CLAIMS",
+constexpr Refusal kTooManyClaims{kFailedPrecondition, reason::kTooManyClaims,
                                  "a session holds or waits for at most 4,000 names: release some, or use more clients"};
 
 std::string_view validate_cancel(const v1::SessionRequest& request) {
@@ -43,7 +44,7 @@ std::optional<Refusal> validate_request(const Operation* kind, const v1::Session
   if (names.empty() || names.size() > kNamesPerOperationMax)
     return invalid_request("an operation needs 1 to 128 names");
   for (const std::string& name : names) {
-    if (const auto why = validate_name(name)) return Refusal{kInvalidArgument, "INVALID_NAME", *why};
+    if (const auto why = validate_name(name)) return Refusal{kInvalidArgument, reason::kInvalidName, *why};
   }
   std::vector<std::string> sorted = names;
   std::ranges::sort(sorted);
@@ -113,7 +114,7 @@ void Operations::submit(Instant now, StreamId stream, const v1::SessionRequest& 
   });
   if (static_cast<size_t>(in_flight) >= options_.per_session_max) {
     registry_.refuse(stream, session, sequence,
-                     {kResourceExhausted, "OVERLOADED", "the session has too many operations in flight"});
+                     {kResourceExhausted, reason::kOverloaded, "the session has too many operations in flight"});
     return;
   }
   Entry& entry = entries[sequence];
@@ -544,7 +545,7 @@ void Operations::fail(Instant now, SessionId session, uint64_t sequence, const R
 }
 
 void Operations::fail_cancelled(Instant now, SessionId session, uint64_t sequence) {
-  fail(now, session, sequence, {kCanceled, "CANCELLED", "the client cancelled the operation"});
+  fail(now, session, sequence, {kCanceled, reason::kCancelled, "the client cancelled the operation"});
 }
 
 void Operations::erase(SessionId session, uint64_t sequence) {

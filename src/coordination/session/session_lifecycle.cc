@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 #include "base/mark.h"
+#include "base/reasons.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/retired_sessions.h"
@@ -49,7 +50,8 @@ void SessionLifecycle::open(StreamId id, const v1::SessionRequest& request) {
     return;
   }
   if (open.ttl_ms() < kTtlMsMin || open.ttl_ms() > kTtlMsMax) {
-    registry_.refuse(id, session, 0, {kInvalidArgument, "INVALID_TTL", "ttl_ms must be between 1 second and 30 days"});
+    registry_.refuse(id, session, 0,
+                     {kInvalidArgument, reason::kInvalidTtl, "ttl_ms must be between 1 second and 30 days"});
     return;
   }
   if (open.description().size() > keyspace::kSessionDescriptionBytesMax) {
@@ -105,7 +107,7 @@ void SessionLifecycle::on_opened(StreamId id, SessionId session, const RequestRe
   if (error == ErrorId::kSessionExists || error == ErrorId::kLeaseExists) {
     registry_.refuse(
         id, session, 0,
-        {kAlreadyExists, "SESSION_EXISTS", "another session or lease has that number: choose one at random"});
+        {kAlreadyExists, reason::kSessionExists, "another session or lease has that number: choose one at random"});
     return;
   }
   if (error != ErrorId::kNone) {
@@ -128,7 +130,7 @@ void SessionLifecycle::attach(StreamId id, SessionId session, const v1::AttachSe
     return;
   }
   if (request.secret().size() > kSecretBytesMax) {
-    registry_.refuse(id, session, 0, {kUnauthenticated, "WRONG_SECRET", "that is not the session's secret"});
+    registry_.refuse(id, session, 0, {kUnauthenticated, reason::kWrongSecret, "that is not the session's secret"});
     return;
   }
   Attachment attachment{.stream = id,
@@ -190,16 +192,18 @@ void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachmen
   const keyspace::View& view = backend_.view();
   const keyspace::Session* known = view.session(session);
   if (known == nullptr) {
-    registry_.refuse(stream, session, 0, {kNotFound, "SESSION_EXPIRED", "the session does not exist or has ended"});
+    registry_.refuse(stream, session, 0,
+                     {kNotFound, reason::kSessionExpired, "the session does not exist or has ended"});
     return;
   }
   if (is_retired(known)) {
-    registry_.refuse(stream, session, 0,
-                     {kNotFound, "SESSION_EXPIRED", "the session ended when the cluster was restored or recovered"});
+    registry_.refuse(
+        stream, session, 0,
+        {kNotFound, reason::kSessionExpired, "the session ended when the cluster was restored or recovered"});
     return;
   }
   if (ByteView(known->secret_hash.data(), known->secret_hash.size()) != attachment.secret_hash) {
-    registry_.refuse(stream, session, 0, {kUnauthenticated, "WRONG_SECRET", "that is not the session's secret"});
+    registry_.refuse(stream, session, 0, {kUnauthenticated, reason::kWrongSecret, "that is not the session's secret"});
     return;
   }
   // Skip the user check for a unary call. Its operation is checked instead, because a release needs only the secret.
@@ -208,7 +212,7 @@ void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachmen
   if (place.index() > view.index().value() || place.revision() > view.revision().value()) {
     REACHED(session_place_unknown);
     registry_.refuse(stream, session, 0,
-                     {kOutOfRange, "PLACE_UNKNOWN",
+                     {kOutOfRange, reason::kPlaceUnknown,
                       "the client has seen a newer state than the cluster's, which must have been restored"});
     return;
   }

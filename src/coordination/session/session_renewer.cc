@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/reasons.h"
 #include "coordination/common/recipe.h"
 
 namespace conclave::coordination {
@@ -18,7 +19,7 @@ constexpr size_t kMessagesInFlightMax = 64;
 void SessionRenewer::renew(StreamId id, const v1::KeepSessions& request) {
   StreamRegistry::Stream& stream = *registry_.find(id);
   if (stream.keep_alives_in_flight >= kMessagesInFlightMax) {
-    registry_.refuse(id, SessionId(), 0, {kResourceExhausted, "OVERLOADED", "too many keep-alives in flight"});
+    registry_.refuse(id, SessionId(), 0, {kResourceExhausted, reason::kOverloaded, "too many keep-alives in flight"});
     return;
   }
   const uint64_t message_id = ++last_message_id_;

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "base/reasons.h"
+
 namespace conclave::coordination {
 namespace {
 
@@ -70,7 +72,7 @@ void Withdrawals::run_withdrawal(Instant now, uint64_t withdrawal_id) {
   // Respond on all of the session's streams, because the client may have reattached since its request.
   if (withdrawal.claims->finish() && withdrawal.reports_timeout) {
     v1::SessionResponse out = registry_.response(withdrawal.session, withdrawal.sequence);
-    set_error(out, {kAborted, "WOULD_BLOCK", "the lock was not granted in time, and the claim was withdrawn"});
+    set_error(out, {kAborted, reason::kWouldBlock, "the lock was not granted in time, and the claim was withdrawn"});
     registry_.push(withdrawal.session, out);
   }
   withdrawals_.erase(withdrawal_id);

@@ -14,6 +14,7 @@
 #include <string_view>
 
 #include "base/bytes.h"
+#include "base/reasons.h"
 #include "base/types.h"
 #include "coordination/common/refusal.h"
 #include "keyspace/interface.h"
@@ -27,7 +28,7 @@ inline constexpr std::string_view kWeightRecordPrefix = "weight/";
 inline constexpr std::string_view kBalanceRecordPrefix = "balance/";
 inline constexpr Refusal kBalanceNotEnabled{
     .code = keyspace::GrpcCode::kFailedPrecondition,
-    .reason = "NOT_YET",
+    .reason = reason::kNotYet,
     .message =
         "the weights of items and the pace of a pool need feature level 9: upgrade all servers and, if the level is "
         "held, run `conclave setting feature-level raise`"};

@@ -8,6 +8,7 @@
 
 #include "api/common/cluster_status.h"
 #include "base/json.h"
+#include "base/reasons.h"
 #include "conclave/v1/endpoint.pb.h"
 #include "net/grpc/grpc_framing.h"
 #include "server/ports/decided_call.h"
@@ -40,13 +41,13 @@ std::optional<net::GrpcStatus> refusal_for_header(std::string_view header, const
     return net::GrpcStatus{
         .code = net::grpc_code::kInvalidArgument,
         .message = "INVALID_REQUEST: the header conclave-cluster must be ID or ID-GENERATION, in hexadecimal",
-        .reason = "INVALID_REQUEST"};
+        .reason = reason::kInvalidRequest};
   }
   if (wanted->matches(cluster.name)) return std::nullopt;
   return net::GrpcStatus{.code = net::grpc_code::kUnavailable,
                          .message = fmt::format("WRONG_CLUSTER: this server belongs to the cluster {}, not to {}",
                                                 cluster.name.text(), wanted->text()),
-                         .reason = "WRONG_CLUSTER"};
+                         .reason = reason::kWrongCluster};
 }
 
 }  // namespace

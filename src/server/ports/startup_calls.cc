@@ -100,7 +100,7 @@ std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, Sta
   // The reason tells conclave.v1 clients that nothing was applied, so they retry.
   if (call.path().starts_with("/conclave.v1.")) {
     return std::make_unique<DecidedCall>(
-        call, api::status_of(api::native_error(keyspace::GrpcCode::kUnavailable, api::kNoQuorumReason, why)));
+        call, api::status_of(api::native_error(keyspace::GrpcCode::kUnavailable, reason::kNoQuorum, why)));
   }
   return std::make_unique<DecidedCall>(
       call, net::as_etcd_error(
