@@ -6,6 +6,7 @@
 #include "conclave/client.h"
 #include "conclave/v1/election.pb.h"
 #include "conclave/v1/lock.pb.h"
+#include "conclave/v1/methods.h"
 #include "conclave/v1/session.pb.h"
 
 namespace conclave::client {
@@ -103,15 +104,14 @@ Request request_of(const ListOptions& options) {
 std::expected<LockDescription, Error> Client::describe_lock(const std::string& name) {
   v1::DescribeLock request;
   request.set_name(name);
-  const auto lock = call_unary<v1::LockDescription>(*io_, "/conclave.v1.Locks/Describe", request,
-                                                    UnaryCaller::RetryPolicy::kIdempotent);
+  const auto lock = call_unary(*io_, rpc::locks::kDescribe, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!lock) return std::unexpected(lock.error());
   return lock_of(*lock);
 }
 
 std::expected<LockPage, Error> Client::list_locks(const ListOptions& options) {
-  const auto list = call_unary<v1::LockList>(*io_, "/conclave.v1.Locks/List", request_of<v1::ListLocks>(options),
-                                             UnaryCaller::RetryPolicy::kIdempotent);
+  const auto list =
+      call_unary(*io_, rpc::locks::kList, request_of<v1::ListLocks>(options), UnaryCaller::RetryPolicy::kIdempotent);
   if (!list) return std::unexpected(list.error());
   LockPage page{.is_partial = list->partial()};
   for (const v1::LockDescription& lock : list->locks()) page.locks.push_back(lock_of(lock));
@@ -134,8 +134,8 @@ std::expected<bool, Error> Client::force_release(const std::string& name, int64_
   const Duration timeout = options.timeout > 0ms
                                ? Duration(clamp_timeout(options.timeout))
                                : io_->request_timeout() + (options.now ? 0ms : kDefaultHolderGracePeriod);
-  const auto released = call_unary<v1::Released>(*io_, "/conclave.v1.Locks/ForceRelease", request,
-                                                 UnaryCaller::RetryPolicy::kNonIdempotent, timeout);
+  const auto released =
+      call_unary(*io_, rpc::locks::kForceRelease, request, UnaryCaller::RetryPolicy::kNonIdempotent, timeout);
   if (!released) return std::unexpected(released.error());
   return released->held();
 }
@@ -145,8 +145,8 @@ std::expected<int64_t, Error> Client::request_release(const std::string& name, c
   request.set_name(name);
   request.set_note(note);
   request.set_token(token);
-  const auto requested = call_unary<v1::ReleaseWasRequested>(*io_, "/conclave.v1.Locks/RequestRelease", request,
-                                                             UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto requested =
+      call_unary(*io_, rpc::locks::kRequestRelease, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!requested) return std::unexpected(requested.error());
   return requested->token();
 }
@@ -156,16 +156,14 @@ std::expected<int64_t, Error> Client::request_release(const std::string& name, c
 std::expected<ElectionDescription, Error> Client::describe_election(const std::string& name) {
   v1::DescribeElection request;
   request.set_name(name);
-  const auto election = call_unary<v1::ElectionDescription>(*io_, "/conclave.v1.Elections/Describe", request,
-                                                            UnaryCaller::RetryPolicy::kIdempotent);
+  const auto election = call_unary(*io_, rpc::elections::kDescribe, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!election) return std::unexpected(election.error());
   return election_of(*election);
 }
 
 std::expected<ElectionPage, Error> Client::list_elections(const ListOptions& options) {
-  const auto list =
-      call_unary<v1::ElectionList>(*io_, "/conclave.v1.Elections/List", request_of<v1::ListElections>(options),
-                                   UnaryCaller::RetryPolicy::kIdempotent);
+  const auto list = call_unary(*io_, rpc::elections::kList, request_of<v1::ListElections>(options),
+                               UnaryCaller::RetryPolicy::kIdempotent);
   if (!list) return std::unexpected(list.error());
   ElectionPage page{.is_partial = list->partial()};
   for (const v1::ElectionDescription& election : list->elections()) page.elections.push_back(election_of(election));
@@ -181,8 +179,7 @@ std::expected<ElectionPage, Error> Client::list_elections(const ListOptions& opt
 std::expected<SessionDescription, Error> Client::describe_session(int64_t session) {
   v1::DescribeSession request;
   request.set_session(session);
-  const auto described = call_unary<v1::SessionDescription>(*io_, "/conclave.v1.Sessions/Describe", request,
-                                                            UnaryCaller::RetryPolicy::kIdempotent);
+  const auto described = call_unary(*io_, rpc::sessions::kDescribe, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!described) return std::unexpected(described.error());
   SessionDescription out = session_of(*described);
   out.remaining = milliseconds(described->remaining_ms());
@@ -193,8 +190,7 @@ std::expected<SessionPage, Error> Client::list_sessions(const SessionListOptions
   v1::ListSessions request;
   request.set_after(options.after);
   request.set_count(options.count);
-  const auto list =
-      call_unary<v1::SessionList>(*io_, "/conclave.v1.Sessions/List", request, UnaryCaller::RetryPolicy::kIdempotent);
+  const auto list = call_unary(*io_, rpc::sessions::kList, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!list) return std::unexpected(list.error());
   SessionPage page{.is_partial = list->partial()};
   for (const v1::SessionDescription& session : list->sessions()) page.sessions.push_back(session_of(session));
@@ -208,8 +204,7 @@ std::expected<SessionPage, Error> Client::list_sessions(const SessionListOptions
 std::expected<void, Error> Client::kill_session(int64_t session) {
   v1::KillSession request;
   request.set_session(session);
-  const auto killed = call_unary<v1::SessionKilled>(*io_, "/conclave.v1.Sessions/Kill", request,
-                                                    UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto killed = call_unary(*io_, rpc::sessions::kKill, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!killed) return std::unexpected(killed.error());
   return {};
 }

@@ -16,6 +16,7 @@
 #include "client/transport/unary.h"
 #include "conclave/v1/election.pb.h"
 #include "conclave/v1/lock.pb.h"
+#include "conclave/v1/methods.h"
 #include "env/posix/clock.h"
 #include "env/posix/random.h"
 #include "net/endpoint.h"
@@ -192,8 +193,7 @@ std::expected<void, Error> Client::elect(const std::string& name, const std::str
 std::expected<Leader, Error> Client::leader(const std::string& name) {
   v1::GetLeader request;
   request.set_name(name);
-  auto leadership =
-      call_unary<v1::Leadership>(*io_, "/conclave.v1.Elections/Leader", request, UnaryCaller::RetryPolicy::kIdempotent);
+  auto leadership = call_unary(*io_, rpc::elections::kLeader, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!leadership) return std::unexpected(std::move(leadership).error());
   return Leader{.name = name,
                 .token = leadership->token(),
@@ -206,8 +206,7 @@ std::expected<bool, Error> Client::owns(const std::string& name, int64_t token) 
   v1::ValidateLock request;
   request.set_name(name);
   request.set_token(token);
-  const auto validity =
-      call_unary<v1::LockValidity>(*io_, "/conclave.v1.Locks/Validate", request, UnaryCaller::RetryPolicy::kIdempotent);
+  const auto validity = call_unary(*io_, rpc::locks::kValidate, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!validity) return std::unexpected(validity.error());
   return validity->valid();
 }

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "client/claims/held_state.h"
+#include "client/keys/etcd_methods.h"
 #include "client/keys/prefixes.h"
 #include "client/transport/unary.h"
 #include "conclave/client/etcd_ranges.pb.h"
@@ -12,10 +13,6 @@
 
 namespace conclave::client {
 namespace {
-
-constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
-constexpr std::string_view kDeletePath = "/etcdserverpb.KV/DeleteRange";
-constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 
 std::optional<KeyValue> first_of(const etcd::RangeResponse& range) {
   if (range.kvs_size() == 0) return std::nullopt;
@@ -60,9 +57,9 @@ struct TransactionResult {
 
 std::expected<TransactionResult, Error> parse_result(Io& io, const Transaction& transaction) {
   const bool changes = !transaction.puts.empty() || !transaction.erasures.empty();
-  const auto response = call_unary<etcd::TxnResponse>(
-      io, kTxnPath, request_of(transaction),
-      changes ? UnaryCaller::RetryPolicy::kNonIdempotent : UnaryCaller::RetryPolicy::kIdempotent);
+  const auto response =
+      call_unary(io, kTxnOnKeys, request_of(transaction),
+                 changes ? UnaryCaller::RetryPolicy::kNonIdempotent : UnaryCaller::RetryPolicy::kIdempotent);
   if (!response) return std::unexpected(response.error());
   TransactionResult answered{
       .committed = {.succeeded = response->succeeded(), .revision = response->header().revision()}};
@@ -109,8 +106,7 @@ std::expected<int64_t, Error> erase_prefix_if(Io& io, const std::vector<Guard>& 
   ranges::DeleteRangeRequest& range = *request.add_success()->mutable_request_delete_range();
   range.set_key(prefix);
   range.set_range_end(end_of_prefix(prefix));
-  const auto response =
-      call_unary<ranges::TxnResponse>(io, kTxnPath, request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto response = call_unary(io, kTxnOnRanges, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!response) return std::unexpected(response.error());
   if (!response->succeeded()) return std::unexpected(claim_gone_error());
   return response->responses().empty() ? 0 : response->responses(0).response_delete_range().deleted();
@@ -124,8 +120,7 @@ std::expected<int64_t, Error> Kv::put(std::string key, std::string value) {
   etcd::PutRequest request;
   request.set_key(std::move(key));
   request.set_value(std::move(value));
-  const auto response =
-      call_unary<etcd::PutResponse>(*io_, kPutPath, request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto response = call_unary(*io_, kPutKey, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!response) return std::unexpected(response.error());
   return response->header().revision();
 }
@@ -133,8 +128,7 @@ std::expected<int64_t, Error> Kv::put(std::string key, std::string value) {
 std::expected<std::optional<KeyValue>, Error> Kv::get(std::string key) {
   etcd::RangeRequest request;
   request.set_key(std::move(key));
-  const auto response =
-      call_unary<etcd::RangeResponse>(*io_, kKeyRangePath, request, UnaryCaller::RetryPolicy::kIdempotent);
+  const auto response = call_unary(*io_, kGetKey, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!response) return std::unexpected(response.error());
   return first_of(*response);
 }
@@ -142,8 +136,7 @@ std::expected<std::optional<KeyValue>, Error> Kv::get(std::string key) {
 std::expected<bool, Error> Kv::erase(std::string key) {
   etcd::DeleteRangeRequest request;
   request.set_key(std::move(key));
-  const auto response =
-      call_unary<etcd::DeleteRangeResponse>(*io_, kDeletePath, request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto response = call_unary(*io_, kDeleteKey, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!response) return std::unexpected(response.error());
   return response->deleted() > 0;
 }

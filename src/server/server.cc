@@ -13,6 +13,7 @@
 #include "api/common/cluster_status.h"
 #include "api/service.h"
 #include "conclave/v1/cluster.pb.h"
+#include "conclave/v1/methods.h"
 #include "env/posix/clock.h"
 #include "env/posix/random.h"
 #include "server/background_thread.h"
@@ -661,10 +662,10 @@ ServedCluster ServerProcess::served_cluster() const {
 
 std::unique_ptr<net::CallHandler> ServerProcess::open(net::ServerCall& call) {
   if (auto decided = guard_call(call, served_cluster())) return decided;
-  if (call.path() == kInitPath) return make_init_call(call, loop_, *formation_);
+  if (call.path() == rpc::cluster::kInit.path) return make_init_call(call, loop_, *formation_);
   if (service_ != nullptr) return service_->open(call);
   // Status needs no login here: a server without data has no users, and its operator must see what it is waiting for.
-  if (call.path() == api::kClusterStatusPath) return api::make_cluster_status_call(call, fetch_status_);
+  if (call.path() == rpc::cluster::kStatus.path) return api::make_cluster_status_call(call, fetch_status_);
   return make_not_ready_call(call, formation_->waits_for(), options_.name);
 }
 

@@ -39,9 +39,8 @@ class AccessOnAServerTest : public testing::Test {
 
   void administer(std::string_view path, const google::protobuf::MessageLite& request) {
     // Any answer can be read as a message without fields.
-    EXPECT_EQ(
-        refusal_of(call_unary<v1::AuthInitialised>(*root_, path, request, UnaryCaller::RetryPolicy::kNonIdempotent)),
-        "allowed");
+    const rpc::Method<google::protobuf::MessageLite, v1::AuthInitialised> method{path};
+    EXPECT_EQ(refusal_of(call_unary(*root_, method, request, UnaryCaller::RetryPolicy::kNonIdempotent)), "allowed");
   }
   void enable() {
     v1::InitAuth request;

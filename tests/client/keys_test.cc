@@ -34,8 +34,7 @@ class KeysOnAServerTest : public testing::Test {
     const auto io = Io::start(net::parse_endpoints(server.endpoint()).value(), 30s);
     etcdserverpb::CompactionRequest request;
     request.set_revision(revision);
-    EXPECT_TRUE(call_unary<etcdserverpb::CompactionResponse>(*io, "/etcdserverpb.KV/Compact", request,
-                                                             UnaryCaller::RetryPolicy::kNonIdempotent));
+    EXPECT_TRUE(call_unary(*io, rpc::etcd::kv::kCompact, request, UnaryCaller::RetryPolicy::kNonIdempotent));
     io->close();
   }
 

@@ -12,8 +12,6 @@
 
 namespace conclave::api {
 
-inline constexpr std::string_view kClusterStatusPath = "/conclave.v1.Cluster/Status";
-
 using StatusProvider = std::function<void(std::function<void(const v1::StatusResponse&)> answer)>;
 
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_cluster_status_call(net::ServerCall& wire,

@@ -10,6 +10,7 @@
 
 #include "api/call/call.h"
 #include "base/reasons.h"
+#include "conclave/v1/methods.h"
 #include "diagnosis/examination.h"
 #include "diagnosis/namespace_problems.h"
 
@@ -101,7 +102,7 @@ class DiagnoseCall final : public UnaryCall, public TimerTarget {
         Examination::Options{.prefix = request_.prefix(),
                              .long_wait = long_wait == Duration::zero() ? diagnosis::kDefaultLongWait : long_wait,
                              .names_max = kExaminedNamesMax});
-    namespaces_call_ = start("/conclave.v1.Namespaces/List", {});
+    namespaces_call_ = start(rpc::namespaces::kList.path, {});
     start_calls();
     context().request_turn();
   }

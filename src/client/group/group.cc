@@ -8,6 +8,7 @@
 #include "client/session/session_handle.h"
 #include "client/transport/unary.h"
 #include "conclave/client.h"
+#include "conclave/v1/methods.h"
 
 namespace conclave::client {
 namespace {
@@ -66,7 +67,7 @@ std::expected<GroupView, Error> Client::view_group(const std::string& group) {
   request.set_count(kPageSize);
   const auto history = std::make_shared<History>();
   while (true) {
-    const auto page = read_within<v1::GroupView>(history, *io_, "/conclave.v1.Groups/View", request);
+    const auto page = read_within(history, *io_, rpc::groups::kView, request);
     if (!page) return std::unexpected(page.error());
     view.number = page->number();
     view.values_hidden = view.values_hidden || page->values_hidden();

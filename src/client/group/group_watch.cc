@@ -1,14 +1,10 @@
 #include "client/group/group_watch.h"
 #include "conclave/reasons.h"
+#include "conclave/v1/methods.h"
 
 #include <utility>
 
 namespace conclave::client {
-namespace {
-
-constexpr std::string_view kGroupWatchPath = "/conclave.v1.Groups/Watch";
-
-}  // namespace
 
 Member member_of(const v1::GroupMember& member) {
   return {.name = member.name(),
@@ -28,7 +24,7 @@ std::shared_ptr<GroupWatch::State> GroupWatch::State::start(std::shared_ptr<Io> 
 
 GroupWatch::State::State(std::shared_ptr<Io> io, std::string group, Listener listener, ChangeCallback told,
                          WatchGroupOptions options)
-    : WatchStream(std::move(io), kGroupWatchPath, listener),
+    : WatchStream(std::move(io), rpc::groups::kWatch.path, listener),
       group_(std::move(group)),
       on_change_(std::move(told)),
       options_(std::move(options)),

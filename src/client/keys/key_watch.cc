@@ -6,16 +6,17 @@
 
 #include <fmt/format.h>
 
+#include "client/keys/etcd_methods.h"
 #include "client/keys/prefixes.h"
 #include "client/transport/unary.h"
 #include "client/transport/watch_stream.h"
 #include "conclave/client/etcd_ranges.pb.h"
 #include "conclave/kv.h"
+#include "conclave/v1/methods.h"
 
 namespace conclave::client {
 namespace {
 
-constexpr std::string_view kKeyWatchPath = "/etcdserverpb.Watch/Watch";
 // A quiet key has no changes that would advance the revision. Without progress, the watch could not resume once that
 // revision is compacted, although it has missed nothing.
 constexpr Duration kProgressRequestInterval = std::chrono::seconds(1);
@@ -64,7 +65,7 @@ class KeyWatch::State final : public WatchStream {
           Error{ErrorKind::kRejected, reason::kInvalidRequest, "a watch needs a key, and no negative revision"});
     }
     const auto history = std::make_shared<History>();
-    const auto now = read_within<ranges::RangeResponse>(history, *io, kKeyRangePath, revision_request(key));
+    const auto now = read_within(history, *io, kGetRange, revision_request(key));
     if (!now) return std::unexpected(now.error());
     if (options.after > now->header().revision()) return std::unexpected(history_lost(options.after, kBehindRevision));
     const auto state = std::make_shared<State>(io, std::move(key), std::move(range_end), now->header(), *history,
@@ -78,7 +79,7 @@ class KeyWatch::State final : public WatchStream {
 
   State(std::shared_ptr<Io> io, std::string key, std::string range_end, const ranges::ResponseHeader& now,
         const History& history, ChangeCallback told, WatchKeysOptions options)
-      : WatchStream(std::move(io), kKeyWatchPath, Listener::kApplication, history),
+      : WatchStream(std::move(io), rpc::etcd::watch::kWatch.path, Listener::kApplication, history),
         key_(std::move(key)),
         range_end_(std::move(range_end)),
         cluster_id_(now.cluster_id()),
@@ -166,7 +167,7 @@ class KeyWatch::State final : public WatchStream {
     established_.reset();
     if (server_revision >= revision_) return;
     // Either this server lags, or the cluster has lost revisions. Only a linearizable read can tell.
-    io().calls().call(kKeyRangePath, revision_request(key_).SerializeAsString(), UnaryCaller::RetryPolicy::kIdempotent,
+    io().calls().call(kGetRange.path, revision_request(key_).SerializeAsString(), UnaryCaller::RetryPolicy::kIdempotent,
                       io().request_timeout(),
                       [this, alive = shared_from_this(), seen = revision_](std::expected<std::string, Error> answer) {
                         ranges::RangeResponse now;

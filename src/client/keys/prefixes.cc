@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "client/core/limits.h"
+#include "client/keys/etcd_methods.h"
 #include "client/transport/unary.h"
 #include "conclave/client/etcd_ranges.pb.h"
 #include "conclave/kv.h"
@@ -31,7 +32,7 @@ std::expected<KeyListing, Error> read_pages(Io& io, const std::string& prefix) {
   const auto history = std::make_shared<History>();
   while (true) {
     const auto asked_at = std::chrono::steady_clock::now();
-    auto page = read_within<ranges::RangeResponse>(history, io, kKeyRangePath, request);
+    auto page = read_within(history, io, kGetRange, request);
     if (!page && page.error().reason == net::reason_of_code(net::grpc_code::kOutOfRange))
       return std::unexpected(outdated_listing());
     if (!page && page.error().reason == reason::kPlaceUnknown) return std::unexpected(outdated_listing());

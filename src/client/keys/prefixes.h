@@ -6,8 +6,6 @@
 
 namespace conclave::client {
 
-inline constexpr std::string_view kKeyRangePath = "/etcdserverpb.KV/Range";
-
 // Returns the first key with this prefix.
 [[nodiscard]] std::string start_of_prefix(std::string_view prefix);
 // Returns the range_end that selects all keys with this prefix.

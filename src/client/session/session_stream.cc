@@ -7,13 +7,13 @@
 #include <fmt/format.h>
 #include "client/core/limits.h"
 #include "client/session/side_calls.h"
+#include "conclave/v1/methods.h"
 
 namespace conclave::client {
 namespace {
 
 using namespace std::chrono_literals;
 
-constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
 // The minimum response timeout allows for an intercontinental round trip. A shorter one would abandon healthy servers.
 constexpr Duration kResponseTimeoutMin = 200ms;
 // A login gets at least this long however short the TTL is, because checking a password is slow on purpose.
@@ -282,14 +282,14 @@ void SessionStream::connect(Instant now) {
   unrenewed_since_ = kNever;
   unanswered_since_ = kNever;
   is_broken_ = false;
-  call_ = channel_->open(kSessionPath, {.on_message = [this](ByteView message) { on_message(message); },
-                                        .on_finished =
-                                            [this](const net::GrpcStatus& status) {
-                                              is_broken_ = true;
-                                              unary_caller_.cluster_choice().on_call_failed(status);
-                                              set_last_failure(fmt::format("{}: {}", server_name(), status.message),
-                                                               status);
-                                            }});
+  call_ = channel_->open(rpc::sessions::kSession.path,
+                         {.on_message = [this](ByteView message) { on_message(message); },
+                          .on_finished =
+                              [this](const net::GrpcStatus& status) {
+                                is_broken_ = true;
+                                unary_caller_.cluster_choice().on_call_failed(status);
+                                set_last_failure(fmt::format("{}: {}", server_name(), status.message), status);
+                              }});
   events_.on_connected(now);
 }
 

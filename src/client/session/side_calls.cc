@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "client/core/limits.h"
+#include "conclave/v1/methods.h"
 #include "net/slow_link.h"
 
 namespace conclave::client {
@@ -41,7 +42,7 @@ void SideCalls::enqueue(const v1::SessionIdentity& identity, const v1::SessionRe
                                                   .bytes = message.size()};
   // Unlike call(), this can be cancelled.
   upload.call =
-      upload_channel_->open(request.has_enqueue() ? "/conclave.v1.Queues/Enqueue" : "/conclave.v1.Queues/EnqueueMany",
+      upload_channel_->open(request.has_enqueue() ? rpc::queues::kEnqueue.path : rpc::queues::kEnqueueMany.path,
                             {.on_message = [&upload](ByteView answer) { upload.answer = answer; },
                              .on_finished =
                                  [this, &upload](const net::GrpcStatus& status) {
@@ -68,7 +69,7 @@ void SideCalls::renew(const v1::SessionIdentity& identity, Duration timeout, std
   if (!renewal_channel_) renewal_channel_ = new_channel_();
   v1::KeepSession request;
   *request.mutable_identity() = identity;
-  renewal_channel_->call("/conclave.v1.Sessions/KeepAlive", request.SerializeAsString(), timeout,
+  renewal_channel_->call(rpc::sessions::kKeepAlive.path, request.SerializeAsString(), timeout,
                          [renewed = std::move(renewed)](const net::GrpcStatus& status, ByteView message) {
                            v1::SessionResponse answer;
                            if (status.ok() && answer.ParseFromString(std::string(message)) && answer.has_kept() &&

@@ -7,12 +7,12 @@
 
 #include "conclave/client/etcd_ranges.pb.h"
 #include "conclave/v1/endpoint.pb.h"
+#include "conclave/v1/methods.h"
 #include "net/tcp/address.h"
 
 namespace conclave::client {
 namespace {
 
-constexpr std::string_view kMemberListPath = "/etcdserverpb.Cluster/MemberList";
 constexpr size_t kLearnedAddressesMax = 64;
 // A short command has ended by then, and so pays nothing.
 constexpr Duration kFirstRefreshDelay = std::chrono::milliseconds(300);
@@ -100,7 +100,8 @@ void AddressLearner::ask_next_server() {
   const size_t endpoint = unasked_.front();
   unasked_.pop_front();
   calls_.channel(endpoint).call(
-      kIdentifyPath, {}, kRefreshTimeout, [this, endpoint](const net::GrpcStatus& status, ByteView message) {
+      rpc::endpoint::kIdentify.path, {}, kRefreshTimeout,
+      [this, endpoint](const net::GrpcStatus& status, ByteView message) {
         v1::IdentifyResponse identity;
         // A server without a leader may have been removed, and its list may be old.
         if (!status.ok() || !identity.ParseFromString(std::string(message)) || !identity.has_leader())
@@ -112,7 +113,7 @@ void AddressLearner::ask_next_server() {
 
 void AddressLearner::ask_for_members(size_t endpoint, const ClusterName& cluster) {
   calls_.channel(endpoint).call(
-      kMemberListPath, {}, kRefreshTimeout,
+      rpc::etcd::cluster::kMemberList.path, {}, kRefreshTimeout,
       [this, endpoint, cluster, token = calls_.token()](const net::GrpcStatus& status, ByteView message) {
         if (is_access_refusal(status)) return on_refused(endpoint, status, token);
         status.ok() ? on_members(endpoint, cluster, message) : ask_next_server();

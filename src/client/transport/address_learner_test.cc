@@ -7,6 +7,7 @@
 #include <array>
 
 #include "conclave/v1/endpoint.pb.h"
+#include "conclave/v1/methods.h"
 #include "etcd/rpc.pb.h"
 #include "net/server.h"
 #include "net/testing/loop_test_base.h"
@@ -58,7 +59,7 @@ struct NotingServer final : net::Service {
   void on_http(const net::HttpRequest&, std::function<void(net::HttpResponse)>) override {}
 
   void answer(net::ServerCall& wire) {
-    if (wire.path() == kIdentifyPath) {
+    if (wire.path() == rpc::endpoint::kIdentify.path) {
       v1::IdentifyResponse identity;
       identity.set_cluster_id("c");
       identity.set_generation(generation);

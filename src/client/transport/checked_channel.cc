@@ -7,6 +7,7 @@
 #include "client/core/refusals.h"
 #include "client/transport/cluster_choice.h"
 #include "conclave/v1/endpoint.pb.h"
+#include "conclave/v1/methods.h"
 
 namespace conclave::client {
 namespace {
@@ -50,7 +51,7 @@ net::GrpcStatus failed_check(std::string message) {
 void CheckedChannel::check(Duration timeout, std::move_only_function<void(const net::GrpcStatus&)> done) {
   is_checked_ = is_connected();
   inner_->set_metadata(metadata_name_, "");
-  inner_->call(kIdentifyPath, {}, timeout,
+  inner_->call(rpc::endpoint::kIdentify.path, {}, timeout,
                [this, done = std::move(done)](const net::GrpcStatus& status, ByteView answer) mutable {
                  // After any refusal from an unchecked address, the call goes on to another server.
                  const net::GrpcStatus result = status.ok() ? judge(answer) : failed_check(status.message);

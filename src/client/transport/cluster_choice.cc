@@ -8,6 +8,7 @@
 #include "client/core/limits.h"
 #include "client/transport/cluster_survey.h"
 #include "conclave/reasons.h"
+#include "conclave/v1/methods.h"
 
 namespace conclave::client {
 namespace {
@@ -93,7 +94,7 @@ void ClusterChoice::start_survey() {
   for (const net::Endpoint& endpoint : endpoints_) {
     survey_->channels.push_back(endpoint.make_channel(loop_));
     survey_->channels.back()->call(
-        kIdentifyPath, {}, kSurveyTimeout,
+        rpc::endpoint::kIdentify.path, {}, kSurveyTimeout,
         [this, index = survey_->channels.size() - 1](const net::GrpcStatus& status, ByteView message) {
           on_answer(index, status, message);
         });

@@ -24,8 +24,6 @@ class IdentifyResponse;
 
 namespace conclave::client {
 
-inline constexpr std::string_view kIdentifyPath = "/conclave.v1.Endpoint/Identify";
-
 class ClusterChoice {
  public:
   using Done = std::move_only_function<void(const net::GrpcStatus&)>;

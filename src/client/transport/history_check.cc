@@ -8,6 +8,7 @@
 #include "client/core/refusals.h"
 #include "client/transport/cluster_choice.h"
 #include "conclave/v1/endpoint.pb.h"
+#include "conclave/v1/methods.h"
 
 namespace conclave::client {
 
@@ -19,7 +20,7 @@ void HistoryCheck::identify(size_t endpoint, Duration timeout, Done done) {
   if (chosen && chosen->generation != 0) return done({}, chosen);
   if (is_allowed(identified_)) return done({}, identified_);
   servers_.channel(endpoint).call(
-      kIdentifyPath, {}, timeout,
+      rpc::endpoint::kIdentify.path, {}, timeout,
       [this, chosen, is_allowed, done = std::move(done)](const net::GrpcStatus& status, ByteView message) mutable {
         if (status.code == net::grpc_code::kUnavailable || status.code == net::grpc_code::kDeadlineExceeded)
           return done(status, std::nullopt);

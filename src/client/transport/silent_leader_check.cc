@@ -5,6 +5,7 @@
 
 #include "client/core/limits.h"
 #include "conclave/v1/endpoint.pb.h"
+#include "conclave/v1/methods.h"
 
 namespace conclave::client {
 namespace {
@@ -35,13 +36,15 @@ void SilentLeaderCheck::ask_other_than(size_t endpoint) {
   asked_endpoint_ = (asked_endpoint_ + 1) % endpoints_.size();
   if (asked_endpoint_ == endpoint) asked_endpoint_ = (endpoint + 1) % endpoints_.size();
   channel_ = endpoints_[asked_endpoint_].make_channel(loop_);
-  channel_->call(kIdentifyPath, {}, kAskTimeout, [this](const net::GrpcStatus& status, ByteView message) {
-    is_asking_ = false;
-    v1::IdentifyResponse answer;
-    if (!status.ok() || !answer.ParseFromString(std::string(message)) || !choice_.is_chosen(answer)) return;
-    replaced_leader_id_ = answer.replaced_leader_id();
-    reported_at_ = loop_.now();
-  });
+  channel_->call(rpc::endpoint::kIdentify.path, {}, kAskTimeout,
+                 [this](const net::GrpcStatus& status, ByteView message) {
+                   is_asking_ = false;
+                   v1::IdentifyResponse answer;
+                   if (!status.ok() || !answer.ParseFromString(std::string(message)) || !choice_.is_chosen(answer))
+                     return;
+                   replaced_leader_id_ = answer.replaced_leader_id();
+                   reported_at_ = loop_.now();
+                 });
 }
 
 }  // namespace conclave::client

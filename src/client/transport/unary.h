@@ -2,21 +2,22 @@
 #pragma once
 
 #include <string>
-#include <string_view>
 #include <utility>
 
 #include "client/transport/io.h"
 #include "conclave/reasons.h"
+#include "conclave/v1/methods.h"
 
 namespace conclave::client {
 
-// Fails if it is called on the client's thread. `path` must stay valid until the call returns.
-template <class Response, class Request>
-[[nodiscard]] std::expected<Response, Error> call_unary(Io& io, std::string_view path, const Request& request,
-                                                        UnaryCaller::RetryPolicy retry_policy, Duration timeout,
+// Fails if it is called on the client's thread.
+template <class Request, class Response>
+[[nodiscard]] std::expected<Response, Error> call_unary(Io& io, rpc::Method<Request, Response> method,
+                                                        const Request& request, UnaryCaller::RetryPolicy retry_policy,
+                                                        Duration timeout,
                                                         const std::shared_ptr<History>& history = nullptr) {
-  auto answer = io.post_and_wait<std::string>([path, bytes = request.SerializeAsString(), retry_policy, timeout,
-                                               history](Io& on, Promise<std::string> promise) mutable {
+  auto answer = io.post_and_wait<std::string>([path = method.path, bytes = request.SerializeAsString(), retry_policy,
+                                               timeout, history](Io& on, Promise<std::string> promise) mutable {
     on.calls().call(
         path, std::move(bytes), retry_policy, timeout,
         [promise = std::move(promise)](std::expected<std::string, Error> got) mutable {
@@ -33,17 +34,18 @@ template <class Response, class Request>
   }
   return response;
 }
-template <class Response, class Request>
-[[nodiscard]] std::expected<Response, Error> call_unary(Io& io, std::string_view path, const Request& request,
-                                                        UnaryCaller::RetryPolicy retry_policy) {
-  return call_unary<Response>(io, path, request, retry_policy, io.request_timeout());
+template <class Request, class Response>
+[[nodiscard]] std::expected<Response, Error> call_unary(Io& io, rpc::Method<Request, Response> method,
+                                                        const Request& request, UnaryCaller::RetryPolicy retry_policy) {
+  return call_unary(io, method, request, retry_policy, io.request_timeout());
 }
 
 // Reads one of several things that must all come from one cluster, such as the pages of a listing.
-template <class Response, class Request>
+template <class Request, class Response>
 [[nodiscard]] std::expected<Response, Error> read_within(const std::shared_ptr<History>& history, Io& io,
-                                                         std::string_view path, const Request& request) {
-  return call_unary<Response>(io, path, request, UnaryCaller::RetryPolicy::kIdempotent, io.request_timeout(), history);
+                                                         rpc::Method<Request, Response> method,
+                                                         const Request& request) {
+  return call_unary(io, method, request, UnaryCaller::RetryPolicy::kIdempotent, io.request_timeout(), history);
 }
 
 }  // namespace conclave::client

@@ -11,6 +11,7 @@
 #include "client/transport/promise.h"
 #include "conclave/client/etcd_subset.pb.h"
 #include "conclave/reasons.h"
+#include "conclave/v1/methods.h"
 #include "net/slow_link.h"
 
 namespace conclave::client {
@@ -18,8 +19,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr std::string_view kStatusPath = "/etcdserverpb.Maintenance/Status";
-constexpr std::string_view kLoginPath = "/etcdserverpb.Auth/Authenticate";
 // An attempt that can be retried elsewhere may be silent for half of the call's timeout, but at least this long.
 constexpr Duration kAttemptTimeoutMin = 500ms;
 // The backoff after all servers have been tried.
@@ -214,7 +213,8 @@ void UnaryCaller::log_in(size_t endpoint, Duration timeout, AnswerCallback on_re
   etcd::AuthenticateRequest request;
   request.set_name(credentials_->user);
   request.set_password(password());
-  start_call(kLoginPath, request.SerializeAsString(), RetryPolicy::kIdempotent, timeout, true, endpoint,
+  start_call(rpc::etcd::auth::kAuthenticate.path, request.SerializeAsString(), RetryPolicy::kIdempotent, timeout, true,
+             endpoint,
              [this, end = loop_.now() + timeout, used_untrimmed = uses_untrimmed_password_,
               on_result = std::move(on_result)](Answer answer) mutable {
                if (is_shut_down_) return;
@@ -318,7 +318,7 @@ bool UnaryCaller::is_attempt_over(const std::shared_ptr<Call>& call) {
   if (may_be_uploading && now >= std::max(heard_at, call->asked_beside_at) + call->attempt_timeout / 3) {
     call->asked_beside_at = now;
     channel(call->endpoint)
-        .call(kIdentifyPath, {}, call->attempt_timeout,
+        .call(rpc::endpoint::kIdentify.path, {}, call->attempt_timeout,
               [this, call, number = call->requests_sent](const net::GrpcStatus& status, ByteView) {
                 if (status.ok() && number == call->requests_sent) call->answered_beside_at = loop_.now();
               });
@@ -355,7 +355,7 @@ void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
   const Duration left = std::min(call->end - loop_.now(), call->attempt_timeout);
   if (left <= Duration::zero()) return finish(call, std::move(call->failure));
   if (!cluster_choice_.is_made() && !call->has_surveyed) return choose_cluster_for(call);
-  if (needs_login() && call->path != kLoginPath) return log_in_for(call);
+  if (needs_login() && call->path != rpc::etcd::auth::kAuthenticate.path) return log_in_for(call);
   call->endpoint = servers_.start_at(call->endpoint);
   net::Channel& channel = channel_of(*call);
   call->was_connected = channel.is_connected();
@@ -365,7 +365,8 @@ void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
   if (call->retry_policy == RetryPolicy::kIdempotent || may_lead) return send_request(call);
   // Probe the server before sending a write. If the probe fails, the write can safely go to another server.
   call->is_probing = true;
-  channel.call(kStatusPath, {}, left, unless_left(call, [this, call](const net::GrpcStatus& status, ByteView response) {
+  channel.call(rpc::etcd::maintenance::kStatus.path, {}, left,
+               unless_left(call, [this, call](const net::GrpcStatus& status, ByteView response) {
                  // A second attempt with a wrong password would only lengthen the delay that follows it.
                  if (is_password_refusal(status)) return on_answer(call, status, response);
                  const bool is_cut_off = status.ok() && has_no_leader(response);
@@ -413,7 +414,8 @@ void UnaryCaller::send_request(const std::shared_ptr<Call>& call) {
 void UnaryCaller::on_answer(const std::shared_ptr<Call>& call, const net::GrpcStatus& status,
                             std::string_view response) {
   Answer answer{.status = status, .message = std::string(response), .endpoint = call->endpoint};
-  if (call->path != kLoginPath && may_login_help(status, call->token) && !std::exchange(call->was_refused, true)) {
+  if (call->path != rpc::etcd::auth::kAuthenticate.path && may_login_help(status, call->token) &&
+      !std::exchange(call->was_refused, true)) {
     // A refused call has changed nothing, so even a write may be repeated.
     forget_token(call->token);
     return attempt(call);

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <chrono>
-#include <string_view>
 #include <thread>
 
 #include "client/transport/unary.h"
@@ -16,14 +15,14 @@ namespace conclave::client {
 }
 
 // Like call_unary(). A server that does not know the call also yields NOT_YET.
-template <class Response, class Request>
-[[nodiscard]] std::expected<Response, Error> call_newer(Io& io, std::string_view path, const Request& request,
-                                                        UnaryCaller::RetryPolicy retry_policy) {
+template <class Request, class Response>
+[[nodiscard]] std::expected<Response, Error> call_newer(Io& io, rpc::Method<Request, Response> method,
+                                                        const Request& request, UnaryCaller::RetryPolicy retry_policy) {
   using namespace std::chrono_literals;
   // A new cluster takes a moment to raise its feature level.
   const auto give_up_at = BootClock::now() + std::min<Duration>(3s, io.request_timeout());
   while (true) {
-    auto response = call_unary<Response>(io, path, request, retry_policy);
+    auto response = call_unary(io, method, request, retry_policy);
     if (response) return response;
     if (response.error().reason == net::reason_of_code(net::grpc_code::kUnimplemented))
       return std::unexpected(older_server_error());

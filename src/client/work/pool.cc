@@ -17,6 +17,7 @@
 #include "client/work/newer_calls.h"
 #include "client/work/worker_troubles.h"
 #include "conclave/client.h"
+#include "conclave/v1/methods.h"
 #include "conclave/v1/pool.pb.h"
 
 namespace conclave::client {
@@ -168,7 +169,7 @@ std::expected<std::vector<PoolItemStanding>, Error> list_items(Io& io, v1::ListI
   std::vector<PoolItemStanding> out;
   const auto history = std::make_shared<History>();
   while (true) {
-    const auto page = read_within<v1::ItemList>(history, io, "/conclave.v1.Pools/Items", request);
+    const auto page = read_within(history, io, rpc::pools::kItems, request);
     if (!page) return std::unexpected(page.error());
     for (const v1::PoolItem& item : page->items()) {
       out.push_back({.name = item.item(),
@@ -186,8 +187,7 @@ std::expected<std::vector<PoolItemStanding>, Error> list_items(Io& io, v1::ListI
 }
 
 std::expected<void, Error> tune(Io& io, const v1::TunePool& request) {
-  const auto tuned =
-      call_newer<v1::PoolTuned>(io, "/conclave.v1.Pools/Tune", request, UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto tuned = call_newer(io, rpc::pools::kTune, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!tuned) return std::unexpected(tuned.error());
   return {};
 }
@@ -203,8 +203,7 @@ std::expected<bool, Error> Client::create_pool(const std::string& pool, const Po
   request.set_name(pool);
   request.mutable_settings()->set_delay_ms(in_bounds(options.delay));
   request.mutable_settings()->set_rejoin_ms(in_bounds(options.rejoin));
-  const auto created = call_unary<v1::PoolCreated>(*io_, "/conclave.v1.Pools/Create", request,
-                                                   UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto created = call_unary(*io_, rpc::pools::kCreate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!created) return std::unexpected(created.error());
   const size_t digits = fmt::formatted_size("{}", std::max(options.shards, 1U) - 1);
   for (uint32_t first = 0; first < options.shards;) {
@@ -241,8 +240,7 @@ std::expected<PoolDescription, Error> Client::update_pool(const std::string& poo
   request.set_name(pool);
   if (changes.delay) request.set_delay_ms(in_bounds(*changes.delay));
   if (changes.rejoin) request.set_rejoin_ms(in_bounds(*changes.rejoin));
-  const auto updated = call_newer<v1::PoolUpdated>(*io_, "/conclave.v1.Pools/Update", request,
-                                                   UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto updated = call_newer(*io_, rpc::pools::kUpdate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!updated) return std::unexpected(updated.error());
   v1::PoolDescription described;
   described.set_name(pool);
@@ -253,8 +251,7 @@ std::expected<PoolDescription, Error> Client::update_pool(const std::string& poo
 std::expected<void, Error> Client::delete_pool(const std::string& pool) {
   v1::DeletePool request;
   request.set_name(pool);
-  const auto done = call_unary<v1::PoolDeleted>(*io_, "/conclave.v1.Pools/Delete", request,
-                                                UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto done = call_unary(*io_, rpc::pools::kDelete, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!done) return std::unexpected(done.error());
   return {};
 }
@@ -262,8 +259,8 @@ std::expected<void, Error> Client::delete_pool(const std::string& pool) {
 std::expected<PoolDescription, Error> Client::describe_pool(const std::string& pool) {
   v1::DescribePool request;
   request.set_name(pool);
-  const auto describe_response = call_unary<v1::PoolDescription>(*io_, "/conclave.v1.Pools/Describe", request,
-                                                                 UnaryCaller::RetryPolicy::kIdempotent);
+  const auto describe_response =
+      call_unary(*io_, rpc::pools::kDescribe, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!describe_response) return std::unexpected(describe_response.error());
   return description_of(*describe_response);
 }
@@ -273,7 +270,7 @@ std::expected<std::vector<PoolDescription>, Error> Client::list_pools() {
   v1::ListPools request;
   const auto history = std::make_shared<History>();
   while (true) {
-    const auto page = read_within<v1::PoolList>(history, *io_, "/conclave.v1.Pools/List", request);
+    const auto page = read_within(history, *io_, rpc::pools::kList, request);
     if (!page) return std::unexpected(page.error());
     for (const v1::PoolDescription& pool : page->pools()) out.push_back(description_of(pool));
     if (!page->more() || page->pools().empty()) return out;
@@ -327,8 +324,7 @@ std::expected<std::string, Error> Client::move_item(const std::string& pool, con
   request.set_pool(pool);
   request.set_item(item);
   request.set_to(to);
-  const auto moved =
-      call_unary<v1::ItemMoved>(*io_, "/conclave.v1.Pools/Move", request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto moved = call_unary(*io_, rpc::pools::kMove, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!moved) return std::unexpected(moved.error());
   return moved->from();
 }
@@ -337,8 +333,7 @@ std::expected<int64_t, Error> Client::retry_items(const std::string& pool, const
   v1::RetryItems request;
   request.set_pool(pool);
   request.set_item(item);
-  const auto retried =
-      call_newer<v1::ItemsRetried>(*io_, "/conclave.v1.Pools/Retry", request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto retried = call_newer(*io_, rpc::pools::kRetry, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!retried) return std::unexpected(retried.error());
   return retried->items();
 }
@@ -348,8 +343,7 @@ std::expected<int64_t, Error> Client::drain_worker(const std::string& pool, cons
   request.set_pool(pool);
   request.set_worker(worker);
   request.set_undo(undo);
-  const auto drained = call_unary<v1::WorkerDrained>(*io_, "/conclave.v1.Pools/Drain", request,
-                                                     UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto drained = call_unary(*io_, rpc::pools::kDrain, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!drained) return std::unexpected(drained.error());
   return drained->items();
 }

@@ -7,6 +7,7 @@
 #include "client/work/newer_calls.h"
 #include "client/work/worker_troubles.h"
 #include "conclave/client.h"
+#include "conclave/v1/methods.h"
 #include "conclave/v1/queue.pb.h"
 
 namespace conclave::client {
@@ -82,8 +83,7 @@ std::expected<bool, Error> Client::create_queue(const std::string& queue, const 
   v1::CreateQueue request;
   request.set_name(queue);
   if (auto filled = fill(*request.mutable_settings(), settings); !filled) return std::unexpected(filled.error());
-  const auto created = call_newer<v1::QueueCreated>(*io_, "/conclave.v1.Queues/Create", request,
-                                                    UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto created = call_newer(*io_, rpc::queues::kCreate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!created) return std::unexpected(created.error());
   return !created->existed();
 }
@@ -92,8 +92,7 @@ std::expected<QueueSettings, Error> Client::update_queue(const std::string& queu
   v1::UpdateQueue request;
   request.set_name(queue);
   if (auto filled = fill(*request.mutable_settings(), changes); !filled) return std::unexpected(filled.error());
-  const auto updated = call_newer<v1::QueueUpdated>(*io_, "/conclave.v1.Queues/Update", request,
-                                                    UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto updated = call_newer(*io_, rpc::queues::kUpdate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!updated) return std::unexpected(updated.error());
   return settings_of(updated->settings());
 }
@@ -101,8 +100,8 @@ std::expected<QueueSettings, Error> Client::update_queue(const std::string& queu
 std::expected<QueueDescription, Error> Client::describe_queue(const std::string& queue) {
   v1::DescribeQueue request;
   request.set_name(queue);
-  const auto describe_response = call_unary<v1::QueueDescription>(*io_, "/conclave.v1.Queues/Describe", request,
-                                                                  UnaryCaller::RetryPolicy::kIdempotent);
+  const auto describe_response =
+      call_unary(*io_, rpc::queues::kDescribe, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!describe_response) return std::unexpected(describe_response.error());
   return description_of(*describe_response);
 }
@@ -112,7 +111,7 @@ std::expected<std::vector<QueueDescription>, Error> Client::list_queues() {
   v1::ListQueues request;
   const auto history = std::make_shared<History>();
   while (true) {
-    const auto page = read_within<v1::QueueList>(history, *io_, "/conclave.v1.Queues/List", request);
+    const auto page = read_within(history, *io_, rpc::queues::kList, request);
     if (!page) return std::unexpected(page.error());
     for (const v1::QueueDescription& queue : page->queues()) out.push_back(description_of(queue));
     if (!page->more() || page->queues().empty()) return out;
@@ -127,7 +126,7 @@ std::expected<std::vector<TaskDescription>, Error> Client::queue_tasks(const std
   const auto history = std::make_shared<History>();
   while (true) {
     request.set_count(std::min<uint32_t>(count - static_cast<uint32_t>(out.size()), 1000));
-    const auto page = read_within<v1::TaskList>(history, *io_, "/conclave.v1.Queues/Tasks", request);
+    const auto page = read_within(history, *io_, rpc::queues::kTasks, request);
     if (!page) return std::unexpected(page.error());
     for (const v1::TaskDescription& task : page->tasks()) out.push_back(description_of(task));
     if (!page->more() || page->tasks().empty() || out.size() >= count) return out;
@@ -145,8 +144,7 @@ std::expected<Retried, Error> Client::retry_queue(const std::string& queue, cons
   v1::RetryTasks request;
   request.set_queue(queue);
   request.set_task(task);
-  const auto done = call_unary<v1::TasksRetried>(*io_, "/conclave.v1.Queues/Retry", request,
-                                                 UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto done = call_unary(*io_, rpc::queues::kRetry, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!done) return std::unexpected(done.error());
   return Retried{.tasks = done->tasks(), .skipped = done->skipped()};
 }
@@ -155,8 +153,7 @@ std::expected<TaskDescription, Error> Client::describe_task(const std::string& q
   v1::DescribeTask request;
   request.set_queue(queue);
   request.set_task(task);
-  const auto described =
-      call_newer<v1::TaskDescription>(*io_, "/conclave.v1.Queues/Task", request, UnaryCaller::RetryPolicy::kIdempotent);
+  const auto described = call_newer(*io_, rpc::queues::kTask, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!described) return std::unexpected(described.error());
   return description_of(*described);
 }
@@ -165,8 +162,7 @@ std::expected<std::string, Error> Client::cancel_task(const std::string& queue, 
   v1::CancelTask request;
   request.set_queue(queue);
   request.set_task(task);
-  const auto cancelled = call_newer<v1::TaskCancelled>(*io_, "/conclave.v1.Queues/Cancel", request,
-                                                       UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto cancelled = call_newer(*io_, rpc::queues::kCancel, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!cancelled) return std::unexpected(cancelled.error());
   return v1::TaskState_Name(cancelled->state());
 }
@@ -174,8 +170,7 @@ std::expected<std::string, Error> Client::cancel_task(const std::string& queue, 
 std::expected<Purged, Error> Client::purge_queue(const std::string& queue) {
   v1::PurgeQueue request;
   request.set_queue(queue);
-  const auto purged =
-      call_newer<v1::QueuePurged>(*io_, "/conclave.v1.Queues/Purge", request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto purged = call_newer(*io_, rpc::queues::kPurge, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!purged) return std::unexpected(purged.error());
   return Purged{.tasks = purged->tasks(), .running = purged->running()};
 }
@@ -183,8 +178,7 @@ std::expected<Purged, Error> Client::purge_queue(const std::string& queue) {
 std::expected<void, Error> Client::delete_queue(const std::string& queue) {
   v1::DeleteQueue request;
   request.set_name(queue);
-  const auto done = call_unary<v1::QueueDeleted>(*io_, "/conclave.v1.Queues/Delete", request,
-                                                 UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto done = call_unary(*io_, rpc::queues::kDelete, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!done) return std::unexpected(done.error());
   return {};
 }

@@ -3,6 +3,7 @@
 
 #include "client/work/newer_calls.h"
 #include "conclave/client.h"
+#include "conclave/v1/methods.h"
 #include "conclave/v1/schedule.pb.h"
 
 namespace conclave::client {
@@ -36,8 +37,7 @@ std::expected<void, Error> set_schedule_paused(Io& io, const std::string& name, 
   v1::UpdateSchedule request;
   request.set_name(name);
   request.mutable_settings()->set_paused(paused);
-  const auto changed = call_newer<v1::ScheduleChanged>(io, "/conclave.v1.Schedules/Update", request,
-                                                       UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto changed = call_newer(io, rpc::schedules::kUpdate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!changed) return std::unexpected(changed.error());
   return {};
 }
@@ -60,8 +60,7 @@ std::expected<bool, Error> Client::create_schedule(const std::string& name, cons
   settings.set_late_max_ms(static_cast<uint64_t>(options.late_max.count()));
   settings.set_start_within_ms(static_cast<uint64_t>(options.start_within.count()));
   settings.set_allow_overlap(options.allow_overlap);
-  const auto created = call_newer<v1::ScheduleChanged>(*io_, "/conclave.v1.Schedules/Create", request,
-                                                       UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto created = call_newer(*io_, rpc::schedules::kCreate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!created) return std::unexpected(created.error());
   if (settings.start_within_ms() != 0 && !created->schedule().settings().has_start_within_ms()) {
     return std::unexpected(
@@ -74,8 +73,7 @@ std::expected<bool, Error> Client::create_schedule(const std::string& name, cons
 std::expected<ScheduleDescription, Error> Client::describe_schedule(const std::string& name) {
   v1::DescribeSchedule request;
   request.set_name(name);
-  const auto schedule = call_newer<v1::ScheduleDescription>(*io_, "/conclave.v1.Schedules/Describe", request,
-                                                            UnaryCaller::RetryPolicy::kIdempotent);
+  const auto schedule = call_newer(*io_, rpc::schedules::kDescribe, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!schedule) return std::unexpected(schedule.error());
   return schedule_from(*schedule);
 }
@@ -85,8 +83,7 @@ std::expected<std::vector<ScheduleDescription>, Error> Client::list_schedules(co
   request.set_prefix(prefix);
   std::vector<ScheduleDescription> all;
   while (true) {
-    const auto page = call_newer<v1::ScheduleList>(*io_, "/conclave.v1.Schedules/List", request,
-                                                   UnaryCaller::RetryPolicy::kIdempotent);
+    const auto page = call_newer(*io_, rpc::schedules::kList, request, UnaryCaller::RetryPolicy::kIdempotent);
     if (!page) return std::unexpected(page.error());
     for (const v1::ScheduleDescription& schedule : page->schedules()) all.push_back(schedule_from(schedule));
     if (!page->more()) return all;
@@ -105,8 +102,7 @@ std::expected<void, Error> Client::resume_schedule(const std::string& name) {
 std::expected<std::string, Error> Client::run_schedule(const std::string& name) {
   v1::RunSchedule request;
   request.set_name(name);
-  const auto run = call_newer<v1::ScheduleRun>(*io_, "/conclave.v1.Schedules/Run", request,
-                                               UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto run = call_newer(*io_, rpc::schedules::kRun, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!run) return std::unexpected(run.error());
   return run->task();
 }
@@ -114,8 +110,7 @@ std::expected<std::string, Error> Client::run_schedule(const std::string& name) 
 std::expected<void, Error> Client::delete_schedule(const std::string& name) {
   v1::DeleteSchedule request;
   request.set_name(name);
-  const auto deleted = call_newer<v1::ScheduleDeleted>(*io_, "/conclave.v1.Schedules/Delete", request,
-                                                       UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto deleted = call_newer(*io_, rpc::schedules::kDelete, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!deleted) return std::unexpected(deleted.error());
   return {};
 }

@@ -10,13 +10,13 @@
 #include "base/json.h"
 #include "base/reasons.h"
 #include "conclave/v1/endpoint.pb.h"
+#include "conclave/v1/methods.h"
 #include "net/grpc/grpc_framing.h"
 #include "server/ports/decided_call.h"
 
 namespace conclave::server {
 namespace {
 
-constexpr std::string_view kIdentifyPath = "/conclave.v1.Endpoint/Identify";
 constexpr std::string_view kIdentifyRoute = "/v1/endpoint/identify";
 
 v1::IdentifyResponse identify(const ServedCluster& cluster) {
@@ -53,7 +53,7 @@ std::optional<net::GrpcStatus> refusal_for_header(std::string_view header, const
 }  // namespace
 
 std::unique_ptr<net::CallHandler> guard_call(net::ServerCall& call, const ServedCluster& cluster) {
-  if (call.path() == kIdentifyPath) {
+  if (call.path() == rpc::endpoint::kIdentify.path) {
     return std::make_unique<DecidedCall>(call, net::GrpcStatus(), identify(cluster).SerializeAsString());
   }
   std::optional<net::GrpcStatus> refusal = refusal_for_header(call.header(kClusterHeader), cluster);

@@ -9,8 +9,6 @@
 
 namespace conclave::server {
 
-inline constexpr std::string_view kInitPath = "/conclave.v1.Cluster/Init";
-
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_init_call(net::ServerCall& call, net::Loop& loop,
                                                                ClusterFormation& formation);
 // Returns a handler that fails the call with UNAVAILABLE and explains what the server is waiting for.
