@@ -1,8 +1,6 @@
 #include "timeline/recorder.h"
 
 #include <algorithm>
-#include <array>
-#include <charconv>
 #include <unordered_set>
 
 #include <fmt/format.h>
@@ -56,13 +54,6 @@ keyspace::KeyValue key_value_of(const keyspace::Version& version) {
           .mod = Revision(version.mod),
           .version = version.version,
           .lease = LeaseId(version.lease())};
-}
-
-// Like coordination::is_on_original_lease(), without building the key.
-bool is_named_after_lease(const keyspace::Version& key) {
-  std::array<char, 20> digits{};
-  const char* const end = std::to_chars(digits.data(), digits.data() + digits.size(), key.lease(), 16).ptr;
-  return last_part_of(key.key->bytes()) == ByteView(digits.data(), static_cast<size_t>(end - digits.data()));
 }
 
 }  // namespace
@@ -354,7 +345,7 @@ void Recorder::on_leased_key(const Version& key, bool is_new) {
   const ByteView bytes = key.key->bytes();
   if (bytes.starts_with(kOwnershipKeyPrefix)) return add_owner(key, is_new);
   if (name_of(bytes).empty()) return;
-  if (is_named_after_lease(key)) return add_claim(key, true, is_new);
+  if (coordination::is_named_after_lease(bytes, LeaseId(key.lease()))) return add_claim(key, true, is_new);
   if (keyspace_->session(coordination::session_of(LeaseId(key.lease()))) != nullptr) {
     Grant& grant = add_grant(Kind::kMember, key, bytes);
     grant.line = &line_of(name_of(bytes));
@@ -542,8 +533,8 @@ void Recorder::grant_touched_lines() {
     line->is_touched = false;
     while (!line->waiting.empty() && line->members == 0) {
       Grant& next = *line->waiting.begin()->second;
-      const uint32_t allowed = line->shared_limits.empty() ? 1 : *line->shared_limits.begin();
-      if (line->holders > 0 && line->holders >= std::min(next.holder_limit, allowed)) break;
+      const uint32_t lowest_limit = line->shared_limits.empty() ? 1 : *line->shared_limits.begin();
+      if (!coordination::may_join({.count = line->holders, .lowest_limit = lowest_limit}, next.holder_limit)) break;
       line->waiting.erase(line->waiting.begin());
       grant_claim(next);
     }

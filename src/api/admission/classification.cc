@@ -2,9 +2,8 @@
 
 #include <algorithm>
 
-#include <fmt/format.h>
-
 #include "api/admission/move_guard.h"
+#include "coordination/common/recipe.h"
 #include "keyspace/common/digest.h"
 
 namespace conclave::api {
@@ -22,8 +21,7 @@ bool is_open_for(const keyspace::Store& store, const keyspace::Completion& compl
   const keyspace::Version* const subject = store.live_version(completion.subject);
   if (subject != nullptr && subject->mod >= completion.token) return false;
   if (completion.kind == keyspace::Completion::Kind::kTask) return subject != nullptr;
-  // Any client can put a key with a lease. It is a lock's claim only if it is named after that lease.
-  return completion.claim.ends_with(fmt::format("/{:x}", claim->lease()));
+  return coordination::is_named_after_lease(completion.claim, LeaseId(claim->lease()));
 }
 
 }  // namespace

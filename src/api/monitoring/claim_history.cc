@@ -1,12 +1,11 @@
 #include "api/monitoring/claim_history.h"
 
-#include <map>
 #include <utility>
 
 #include <fmt/format.h>
 
+#include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
-#include "coordination/common/recipe.h"
 
 namespace conclave::api {
 namespace {
@@ -18,22 +17,10 @@ constexpr uint64_t kEventsPerEntryMax = 1024;
 // When a whole fleet loses its sessions, the first few lines tell the story.
 constexpr uint32_t kExpiryLinesPerSecondMax = 10;
 
-// Finding a lock's holder among older keys of nested names takes up to a millisecond.
-constexpr uint32_t kSearchesPerEntryMax = 2;
 // In a cluster, heartbeats cause turns much more often than this.
 constexpr Duration kPauseMin = std::chrono::seconds(1);
 // Within this time after an interruption, the missed entries have arrived or the server knows that it lags.
 constexpr Duration kCatchUpTime = std::chrono::seconds(1);
-
-// A claim's key names its lease. A lock delay moves the claim to another lease, so the version before that counts too.
-bool was_claim(const keyspace::Version& event) {
-  if (!event.is_tombstone() || event.previous == nullptr || event.previous->lease() == 0) return false;
-  const ByteView key = event.key->bytes();
-  const auto is_on_named_lease = [key](const keyspace::Version* version) {
-    return version != nullptr && key == coordination::claim_key(coordination::name_of(key), LeaseId(version->lease()));
-  };
-  return is_on_named_lease(event.previous) || is_on_named_lease(event.previous->previous);
-}
 
 }  // namespace
 
@@ -45,28 +32,11 @@ void ClaimHistory::on_applied() {
     has_missed_events_ = true;
     return;
   }
-  // Waiters may end in the same entry as their holder, which is the oldest of them.
-  std::map<ByteView, const keyspace::Version*> oldest_deletions;
-  applied.events([&oldest_deletions](const keyspace::Version& event) {
-    if (!was_claim(event)) return;
-    const keyspace::Version*& oldest = oldest_deletions[coordination::name_of(event.key->bytes())];
-    if (oldest == nullptr || event.previous->create < oldest->previous->create) oldest = &event;
-  });
   const keyspace::KeyspaceView view(context_.keyspace());
-  uint32_t searches = 0;
-  for (const auto& [name, deletion] : oldest_deletions) {
-    const std::string prefix = coordination::claim_prefix(name);
-    const std::string prefix_end = coordination::claim_prefix_end(prefix);
-    std::optional<keyspace::KeyValue> owner = view.oldest(keyspace::KeyRange::of(prefix, prefix_end));
-    if (owner && !coordination::is_claim(prefix, *owner)) {
-      if (++searches > kSearchesPerEntryMax) {
-        has_missed_events_ = true;
-        continue;
-      }
-      owner = coordination::oldest_direct_claim(view, prefix, prefix_end);
-    }
-    if (owner && owner->create < Revision(deletion->previous->create)) continue;  // only a waiter has left
-    context_.ages().on_holder_left(view, name, owner, Revision(deletion->mod));
+  const coordination::Departures departures = coordination::departures_in(view, applied);
+  if (!departures.is_complete) has_missed_events_ = true;
+  for (const auto& [name, deletion, successor] : departures.holders) {
+    context_.ages().on_holder_left(view, name, successor, Revision(deletion->mod));
     if (kind == CommandKind::kLeaseExpire) log_expired_owner(name, *deletion->previous);
   }
 }

@@ -28,8 +28,6 @@ class LongestWait final : private Job {
     Revision create;
   };
   bool run(uint32_t& units) override;
-  // Subtracts the cost of searching for the lock's holders from `units`.
-  [[nodiscard]] bool is_waiting(const keyspace::KeyValue& key, uint32_t& units);
 
   Context& context_;
   std::optional<coordination::LeasedKeyScan> scan_;

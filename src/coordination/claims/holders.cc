@@ -1,7 +1,6 @@
 #include "coordination/claims/holders.h"
 
-#include <string>
-#include <vector>
+#include <algorithm>
 
 #include "coordination/claims/shared_lock_queue.h"
 #include "coordination/common/recipe.h"
@@ -13,6 +12,18 @@ namespace {
 using keyspace::KeyValue;
 using keyspace::Record;
 using keyspace::View;
+
+// Finding a lock's holder among older keys of nested names takes up to a millisecond.
+constexpr uint32_t kSearchesPerEntryMax = 2;
+
+// A lock delay moves a claim to another lease, so the version before that counts too.
+bool deletes_claim(const keyspace::Version& event) {
+  if (!event.is_tombstone() || event.previous == nullptr || event.previous->lease() == 0) return false;
+  const auto is_on_named_lease = [&event](const keyspace::Version* version) {
+    return version != nullptr && is_named_after_lease(event.key->bytes(), LeaseId(version->lease()));
+  };
+  return is_on_named_lease(event.previous) || is_on_named_lease(event.previous->previous);
+}
 
 // Returns the session that owns the claim, or null for the claim of an etcd client.
 const keyspace::Session* session_of(const View& view, ByteView key) {
@@ -45,7 +56,7 @@ std::optional<KeyValue> holder_of(const View& view, ByteView name, int64_t token
 }
 
 bool is_on_original_lease(const KeyValue& claim) {
-  return claim.lease.is_set() && claim.key == claim_key(name_of(claim.key), claim.lease);
+  return is_named_after_lease(claim.key, claim.lease);
 }
 
 v1::LockValidity validity_of(const View& view, ByteView name, int64_t token) {
@@ -85,6 +96,62 @@ v1::LockClaim lock_claim_of(const View& view, const KeyValue& claim) {
     out.set_description(session->description);
   }
   return out;
+}
+
+// Candidates of an election are meant to wait, so they do not count. Those of etcd's recipe cannot be told from waiters
+// for a lock, except by their value: a lock's claim has none.
+bool is_waiting_for_lock(const View& view, const KeyValue& key, std::map<std::string, Revision>& newest_holders,
+                         uint32_t& units) {
+  if (!is_on_original_lease(key)) return false;
+  const ByteView name = name_of(key.key);
+  const std::string prefix = claim_prefix(name);
+  const std::string prefix_end = claim_prefix_end(prefix);
+  const keyspace::KeyRange range = keyspace::KeyRange::of(prefix, prefix_end);
+  const std::optional<KeyValue> oldest = view.oldest(range);
+  if (!oldest || oldest->key == key.key) return false;
+  if (claim_record_of(view, key.key).kind == ClaimKind::kElection) return false;
+  const uint32_t holder_limit = holder_limit_of(view, key);
+  if (holder_limit == 1 && !key.value.empty()) return false;
+  const auto key_count = static_cast<uint64_t>(view.count(range));
+  if (is_claim(prefix, *oldest)) {
+    if (holder_limit == 1) return true;
+    if (key_count <= holder_limit && holder_limit_of(view, *oldest) == holder_limit) return false;
+  }
+  // The search takes a step for each holder of a shared lock, and for each older key of a nested name.
+  const auto [newest_holder, is_new] = newest_holders.try_emplace(std::string(name));
+  if (is_new) {
+    const std::vector<KeyValue> holders = holders_of(view, name, SIZE_MAX);
+    if (!holders.empty()) newest_holder->second = holders.back().create;
+    units -= static_cast<uint32_t>(std::min<uint64_t>(units, key_count));
+  }
+  return key.create > newest_holder->second;
+}
+
+Departures departures_in(const View& view, const keyspace::Applied& applied) {
+  // Waiters may end in the same entry as their holder, which is the oldest of them.
+  std::map<ByteView, const keyspace::Version*> oldest_deletions;
+  applied.events([&oldest_deletions](const keyspace::Version& event) {
+    if (!deletes_claim(event)) return;
+    const keyspace::Version*& oldest = oldest_deletions[name_of(event.key->bytes())];
+    if (oldest == nullptr || event.previous->create < oldest->previous->create) oldest = &event;
+  });
+  Departures departures;
+  uint32_t searches = 0;
+  for (const auto& [name, deletion] : oldest_deletions) {
+    const std::string prefix = claim_prefix(name);
+    const std::string prefix_end = claim_prefix_end(prefix);
+    std::optional<KeyValue> owner = view.oldest(keyspace::KeyRange::of(prefix, prefix_end));
+    if (owner && !is_claim(prefix, *owner)) {
+      if (++searches > kSearchesPerEntryMax) {
+        departures.is_complete = false;
+        continue;
+      }
+      owner = oldest_direct_claim(view, prefix, prefix_end);
+    }
+    if (owner && owner->create < Revision(deletion->previous->create)) continue;  // only a waiter has left
+    departures.holders.push_back({.name = name, .deletion = deletion, .successor = owner});
+  }
+  return departures;
 }
 
 }  // namespace conclave::coordination

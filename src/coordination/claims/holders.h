@@ -2,7 +2,10 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
+#include <string>
+#include <vector>
 
 #include "base/bytes.h"
 #include "conclave/v1/election.pb.h"
@@ -26,5 +29,22 @@ namespace conclave::coordination {
 [[nodiscard]] v1::LockValidity validity_of(const keyspace::View& view, ByteView name, int64_t token);
 [[nodiscard]] v1::Leadership leadership_of(const keyspace::View& view, ByteView name);
 [[nodiscard]] v1::LockClaim lock_claim_of(const keyspace::View& view, const keyspace::KeyValue& claim);
+
+// Returns whether the key is a claim that waits for a lock. Where the holders are costly to find, it caches the token
+// of the newest in `newest_holders`, by the lock's name, and subtracts the cost from `units`.
+[[nodiscard]] bool is_waiting_for_lock(const keyspace::View& view, const keyspace::KeyValue& key,
+                                       std::map<std::string, Revision>& newest_holders, uint32_t& units);
+
+struct Departures {
+  struct Holder {
+    ByteView name;
+    const keyspace::Version* deletion = nullptr;
+    std::optional<keyspace::KeyValue> successor;
+  };
+  std::vector<Holder> holders;
+  bool is_complete = true;  // false if some names were too costly to examine
+};
+// Returns the names whose oldest claim the last entry has deleted.
+[[nodiscard]] Departures departures_in(const keyspace::View& view, const keyspace::Applied& applied);
 
 }  // namespace conclave::coordination

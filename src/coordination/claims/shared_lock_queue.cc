@@ -51,9 +51,11 @@ std::vector<keyspace::KeyValue> holders_of(const keyspace::View& view, ByteView 
     uint32_t least = kUnlimitedHolders;
     for (const keyspace::KeyValue& key : first) {
       if (!is_claim(prefix, key)) continue;
-      least = std::min(least, holder_limit_of(view, key));
-      if (holders.size() >= least || holders.size() == count || key.create > last) return holders;
+      const uint32_t limit = holder_limit_of(view, key);
+      if (!may_join({.count = holders.size(), .lowest_limit = least}, limit)) return holders;
+      if (holders.size() == count || key.create > last) return holders;
       holders.push_back(key);
+      least = std::min(least, limit);
     }
     if (first.size() < looked_at) return holders;
   }
@@ -109,10 +111,8 @@ void SharedLockQueue::erase(const std::string& key) {
 
 bool SharedLockQueue::compute_holders(size_t count) {
   for (; first_non_holder_ != claims_.end(); ++first_non_holder_) {
-    const uint32_t least = holder_counts_by_limit_.empty()
-                               ? first_non_holder_->second
-                               : std::min(first_non_holder_->second, holder_counts_by_limit_.begin()->first);
-    if (holder_count_ >= least) return true;
+    const uint32_t least = holder_counts_by_limit_.empty() ? kUnlimitedHolders : holder_counts_by_limit_.begin()->first;
+    if (!may_join({.count = holder_count_, .lowest_limit = least}, first_non_holder_->second)) return true;
     if (count-- == 0) return false;
     ++holder_count_;
     SharedLockQueue::count(holder_counts_by_limit_, first_non_holder_->second);

@@ -7,6 +7,7 @@
 // until it is empty.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -34,6 +35,15 @@ inline constexpr uint32_t kUnlimitedHolders = UINT32_MAX;
 [[nodiscard]] std::string encode_holder_limit(uint32_t at_once);
 // Returns how many holders the claim allows. An election's claim allows one, whatever its value.
 [[nodiscard]] uint32_t holder_limit_of(const keyspace::View& view, const keyspace::KeyValue& claim);
+
+struct Holders {
+  size_t count = 0;
+  uint32_t lowest_limit = kUnlimitedHolders;  // of their holder limits
+};
+// The rule for all locks: returns whether the first claim behind the holders, which allows `limit`, holds the lock too.
+[[nodiscard]] constexpr bool may_join(Holders holders, uint32_t limit) {
+  return holders.count < std::min(holders.lowest_limit, limit);
+}
 
 // Returns up to `count` holders of the lock, oldest first, ignoring claims created after revision `last`.
 [[nodiscard]] std::vector<keyspace::KeyValue> holders_of(const keyspace::View& view, ByteView name,

@@ -1,5 +1,8 @@
 #include "coordination/common/recipe.h"
 
+#include <array>
+#include <charconv>
+
 #include <fmt/compile.h>
 #include <fmt/format.h>
 
@@ -63,6 +66,13 @@ std::string claim_prefix(ByteView name) {
 std::string claim_key(ByteView name, LeaseId lease) {
   // fmt 9 passes the null pointer of an empty view to memcpy, which is undefined.
   return fmt::format(FMT_COMPILE("{}/{:x}"), name.empty() ? ByteView("") : name, lease.value());
+}
+
+// It runs for each event of a leased key, so it allocates nothing.
+bool is_named_after_lease(ByteView key, LeaseId lease) {
+  std::array<char, 20> ending{'/'};
+  const char* const end = std::to_chars(ending.data() + 1, ending.data() + ending.size(), lease.value(), 16).ptr;
+  return lease.is_set() && key.ends_with(ByteView(ending.data(), static_cast<size_t>(end - ending.data())));
 }
 
 std::string claim_prefix_end(ByteView prefix) {

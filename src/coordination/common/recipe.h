@@ -33,6 +33,9 @@ namespace conclave::coordination {
 [[nodiscard]] std::string claim_prefix(ByteView name);
 // Returns "NAME/LEASEHEX". As in Go, the lease has no leading zeros, and a minus sign if it is negative.
 [[nodiscard]] std::string claim_key(ByteView name, LeaseId lease);
+// Returns whether the key is claim_key() of some name and this lease. Any client can put a key with a lease, and only
+// this tells a lock's or an election's own claim from such a key.
+[[nodiscard]] bool is_named_after_lease(ByteView key, LeaseId lease);
 // Returns the exclusive end of the key range that starts with `prefix`.
 [[nodiscard]] std::string claim_prefix_end(ByteView prefix);
 // Builds a request for the oldest claim. The arguments must outlive the request.

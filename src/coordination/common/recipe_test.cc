@@ -41,6 +41,14 @@ TEST_F(RecipeTest, KeysAreWhatGoPrints) {
   EXPECT_EQ(claim_key("", LeaseId(7)), "/7");
 }
 
+TEST(RecipeKeys, OnlyTheExactKeyIsNamedAfterALease) {
+  for (const int64_t id : {int64_t{1}, int64_t{-500}, INT64_MIN, INT64_MAX})
+    EXPECT_TRUE(is_named_after_lease(claim_key("a/b", LeaseId(id)), LeaseId(id))) << id;
+  for (const char* key : {"1f", "a/01f", "a/1F", "a/-1f", "a/1f/b", "a1f", ""})
+    EXPECT_FALSE(is_named_after_lease(key, LeaseId(0x1f))) << key;
+  EXPECT_FALSE(is_named_after_lease("a/0", LeaseId()));
+}
+
 TEST_F(RecipeTest, AClaimIsPutOnce) {
   grant(7);
   ASSERT_EQ(txn(encode_claim("a/7", "", LeaseId(7))).error, ErrorId::kNone);
