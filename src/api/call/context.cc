@@ -18,6 +18,8 @@ namespace {
 constexpr size_t kHeaderBytesMax = 2 + 4 * 11;
 // As in etcd, a call survives an election but not a lost quorum.
 constexpr int kElectionTimeoutsWithoutLeader = 3;
+// In a cluster, heartbeats cause turns much more often than this.
+constexpr Duration kPauseMin = std::chrono::seconds(1);
 
 }  // namespace
 
@@ -118,7 +120,14 @@ void Context::run_low_priority_work() {
   stream_pump_.run_backlog();
 }
 
+bool Context::ends_pause(Instant now) const {
+  return last_turn_at_ != kNever && now - last_turn_at_ > kPauseMin &&
+         replica_.raft().membership().members().size() > 1;
+}
+
 void Context::turn_end(Instant now) {
+  if (ends_pause(now)) paused_until_ = now + kCatchUpTime;
+  last_turn_at_ = now;
   turn_requested_ = false;
   timers_.fire_due(now);
   if (requests_.fair_writes().run(now)) request_turn();

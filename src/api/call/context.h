@@ -42,6 +42,9 @@ namespace conclave::api {
 class Logins;
 class TokenKeys;
 
+// Within this time after an interruption, the missed entries have arrived or the server knows that it lags.
+inline constexpr Duration kCatchUpTime = std::chrono::seconds(1);
+
 class Context {
  public:
   Context(ServiceOptions options, node::Replica& replica, env::Clock& clock);
@@ -61,6 +64,8 @@ class Context {
   // Returns when this server will have been without a leader for longer than an election takes, or kNever.
   [[nodiscard]] Instant cut_off_at() const;
   [[nodiscard]] bool is_cut_off() { return cut_off_at() <= now(); }
+  // Returns whether this server has peers and stood still until a moment ago, so that it may not know yet that it lags.
+  [[nodiscard]] bool was_just_paused(Instant now) const { return now < paused_until_ || ends_pause(now); }
   // As in etcd, a learner serves only a few kinds of requests.
   [[nodiscard]] bool is_learner() const {
     const Member* own = replica_.raft().membership().find(options_.self);
@@ -122,6 +127,7 @@ class Context {
  private:
   void notify_if_rules_changed(uint64_t version_before);
   void recount_watches_soon();
+  [[nodiscard]] bool ends_pause(Instant now) const;
 
   ServiceOptions options_;
   node::Replica& replica_;
@@ -144,6 +150,8 @@ class Context {
   Listeners<RulesListener> rules_listeners_;
   Instant recount_watches_at_ = kNever;
   size_t held_request_bytes_ = 0;
+  Instant last_turn_at_ = kNever;
+  Instant paused_until_{};
 
   bool has_background_work_ = false;
   bool turn_requested_ = false;

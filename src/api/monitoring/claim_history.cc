@@ -17,11 +17,6 @@ constexpr uint64_t kEventsPerEntryMax = 1024;
 // When a whole fleet loses its sessions, the first few lines tell the story.
 constexpr uint32_t kExpiryLinesPerSecondMax = 10;
 
-// In a cluster, heartbeats cause turns much more often than this.
-constexpr Duration kPauseMin = std::chrono::seconds(1);
-// Within this time after an interruption, the missed entries have arrived or the server knows that it lags.
-constexpr Duration kCatchUpTime = std::chrono::seconds(1);
-
 }  // namespace
 
 void ClaimHistory::on_applied() {
@@ -49,13 +44,10 @@ void ClaimHistory::before_state_replaced() {
 void ClaimHistory::turn_end(Instant now) {
   coordination::Ages& ages = context_.ages();
   const node::Replica& replica = context_.replica();
-  const bool was_paused =
-      last_turn_at_ != kNever && now - last_turn_at_ > kPauseMin && replica.raft().membership().members().size() > 1;
-  last_turn_at_ = now;
   // A server that has just started has not had a leader yet, and is catching up anyway.
   const bool has_lost_leader = !context_.role().has_leader() && context_.metrics().leader_changes > 0;
-  if (was_paused || has_lost_leader) uncertain_until_ = now + kCatchUpTime;
-  const bool may_be_behind = now < uncertain_until_ || replica.is_lagging(now);
+  if (has_lost_leader) uncertain_until_ = now + kCatchUpTime;
+  const bool may_be_behind = now < uncertain_until_ || context_.was_just_paused(now) || replica.is_lagging(now);
   if (may_be_behind) ages.begin_catching_up();
   if (context_.keyspace().is_busy()) return;
   const bool is_current = ages.is_catching_up() && !may_be_behind && context_.role().has_leader() &&

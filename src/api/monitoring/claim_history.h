@@ -19,8 +19,7 @@ class ClaimHistory {
 
   Context& context_;
   bool has_missed_events_ = false;
-  Instant last_turn_at_ = kNever;
-  // After an interruption, the server cannot tell before this time whether it has missed entries.
+  // After the loss of its leader, the server cannot tell before this time whether it has missed entries.
   Instant uncertain_until_{};
   Instant log_window_ends_at_{};
   uint32_t lines_in_log_window_ = 0;

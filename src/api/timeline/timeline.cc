@@ -23,8 +23,6 @@ using timeline::Kind;
 constexpr Duration kWriteInterval = std::chrono::seconds(1);
 // An idle server still has to drop old records, and to make room on a disk that fills.
 constexpr Duration kIdleWriteInterval = std::chrono::seconds(15);
-// Heartbeats cause turns much more often than this, so a longer break means that the server was paused.
-constexpr Duration kLongTurn = std::chrono::seconds(1);
 // The leader announces its progress twice a second.
 constexpr Duration kExactLagMax = std::chrono::milliseconds(1500);
 // Allows for the time that an announcement has been on its way.
@@ -95,7 +93,6 @@ class Timeline::Impl final : public TimerTarget {
   }
   [[nodiscard]] const TurnTime& turn_time();
   [[nodiscard]] timeline::Stamp stamp_of(LogIndex index, Term term);
-  void note_pause(Instant now);
   void update_lower_bound(Instant now);
   void follow_other_entries(LogIndex through);
   [[nodiscard]] ClusterEvent leader_event(Term term);
@@ -113,8 +110,6 @@ class Timeline::Impl final : public TimerTarget {
   timeline::Recorder recorder_;
 
   std::optional<TurnTime> turn_time_;
-  Instant last_turn_at_ = kNever;
-  Instant paused_until_{};
   Instant lower_bound_at_{};
 
   Membership membership_;
@@ -157,15 +152,9 @@ Timeline::Impl::Impl(Context& context, TimelineOptions options)
 
 // ---- Dating entries ----
 
-void Timeline::Impl::note_pause(Instant now) {
-  const bool has_peers = context_.replica().raft().membership().members().size() > 1;
-  if (has_peers && last_turn_at_ != kNever && now - last_turn_at_ > kLongTurn) paused_until_ = now + kLongTurn;
-}
-
 const Timeline::Impl::TurnTime& Timeline::Impl::turn_time() {
   if (turn_time_) return *turn_time_;
   const Instant now = context_.now();
-  note_pause(now);
   const bool is_in_step = !context_.ages().is_catching_up() && context_.replica().lag(now) <= kExactLagMax;
   return turn_time_.emplace(TurnTime{.now = now, .wall_ms = context_.wall_milliseconds(), .is_in_step = is_in_step});
 }
@@ -174,7 +163,7 @@ timeline::Stamp Timeline::Impl::stamp_of(LogIndex index, Term term) {
   const TurnTime& time = turn_time();
   const bool leads = role_.role == raft::Role::kLeader;
   const bool is_leaders = leads && term == role_.term;
-  const bool is_exact = (leads ? is_leaders : time.is_in_step) && time.now >= paused_until_;
+  const bool is_exact = (leads ? is_leaders : time.is_in_step) && !context_.was_just_paused(time.now);
   // The lower bound does not hold for entries that are replayed, or after the clock has been set back.
   const int64_t lower_bound_ms = index.value() <= stored_index_ || current_ms_ >= time.wall_ms ? 0 : current_ms_;
   return {.moment = {.index = index.value(),
@@ -187,7 +176,7 @@ timeline::Stamp Timeline::Impl::stamp_of(LogIndex index, Term term) {
 void Timeline::Impl::update_lower_bound(Instant now) {
   const node::Replica& replica = context_.replica();
   const Duration lag = replica.lag(now);
-  if (now < paused_until_ || context_.ages().is_catching_up() || lag > kExactLagMax) return;
+  if (context_.was_just_paused(now) || context_.ages().is_catching_up() || lag > kExactLagMax) return;
   // A leader that is cut off may have a successor before it notices.
   const bool may_be_deposed = role_.role == raft::Role::kLeader && replica.raft().membership().members().size() > 1;
   const Duration timeout = std::max(node::election_timeout_setting(replica.keyspace()), kLowerBoundMargin);
@@ -289,8 +278,6 @@ void Timeline::Impl::turn_end(Instant now) {
   if (role_.role == raft::Role::kLeader) {
     handed_over_term_ = context_.replica().raft().status().transferring ? role_.term : Term();
   }
-  note_pause(now);
-  last_turn_at_ = now;
   turn_time_.reset();
   if (now < lower_bound_at_ + kLowerBoundInterval) return;
   lower_bound_at_ = now;
