@@ -9,6 +9,9 @@
 
 #include "base/assert.h"
 #include "env/clock.h"
+#include "net/http/origin_guard.h"
+#include "net/http2/frame_allocator.h"
+#include "net/http2/upload_queue.h"
 #include "net/protocol.h"
 
 namespace {

@@ -39,6 +39,7 @@ ALLOWED = {
             "mover", "timeline", "proto"},
 }
 # Folder -> its subfolders, lowest first. Each may include only those before it, and the files at the top may include all.
+# A header at the top that the subfolders need has its own place in the row.
 SUBFOLDERS = {
     "keyspace": ("common", "store", "watch", "tables", "commands"),
     "coordination": ("common", "session", "timer", "work", "claims", "inspection", "lock", "election", "group", "pool", "schedule",
@@ -48,6 +49,12 @@ SUBFOLDERS = {
             "json"),
     "cli": ("framework", "output", "process", "calls", "help", "kv", "import", "namespace", "restore", "history", "coordinate",
             "operate", "dev", "bench"),
+    "net": ("answer_budget.h", "port_counts.h", "slow_link.h", "loop", "tcp", "tls", "peer", "grpc", "client.h", "server.h", "protocol.h",
+            "http", "http2"),
+    "server": ("background_thread.h", "options.h", "formation", "log", "data", "plan.h", "peers", "recovery", "backup", "monitoring",
+               "memory", "cluster_formation.h", "ports"),
+    "client": ("include", "core", "names.h", "session_description.h", "callbacks", "transport", "session", "claims", "group", "keys",
+               "periodic", "work"),
 }
 KNOWN = set(ALLOWED) | {"proto"}
 # The core: owns no clock, socket, thread or randomness of the world.
@@ -100,9 +107,9 @@ def folder_of(path: pathlib.PurePosixPath, root: pathlib.Path | None = None) -> 
 def layer_of(path: pathlib.PurePosixPath) -> int | None:
     """Returns the file's place in its folder's row of SUBFOLDERS, or None if its subfolder is not listed."""
     order = SUBFOLDERS[path.parts[0]]
-    if len(path.parts) == 2:
-        return len(order)
-    return order.index(path.parts[1]) if path.parts[1] in order else None
+    if path.parts[1] in order:
+        return order.index(path.parts[1])
+    return len(order) if len(path.parts) == 2 else None
 
 
 def points_upwards(file: pathlib.PurePosixPath, included: pathlib.PurePosixPath) -> bool:
@@ -152,7 +159,7 @@ def check(root: pathlib.Path) -> list[str]:
                 # In angle brackets our own headers are found as well as other people's.
                 if match.group(2) and target.partition("/")[0] not in KNOWN:
                     continue
-                if not is_test and points_upwards(relative, pathlib.PurePosixPath(included)):
+                if not is_test and target == folder and points_upwards(relative, pathlib.PurePosixPath(included)):
                     problems.append(f"{where}: {relative.parent} may not include {included}, which stands above it")
                 if target in (own, folder) or target in allowed:
                     continue

@@ -62,12 +62,18 @@ class CheckDependenciesTest(unittest.TestCase):
             self.assert_found("stands above it", "src/coordination/claims/a.cc", f'#include "{above}"\n')
         self.assert_found("subfolder is not in the table", "src/node/unlisted/a.cc", "")
 
+    def test_a_header_at_the_top_can_stand_between_subfolders(self):
+        self.assertEqual([], self.problems({"src/net/http/a.cc": '#include "net/server.h"\n',
+                                            "src/net/server.cc": '#include "net/http/a.h"\n'}))
+        self.assert_found("stands above it", "src/net/server.h", '#include "net/http/a.h"\n')
+        self.assert_found("stands above it", "src/net/grpc/a.cc", '#include "net/server.h"\n')
+
     def test_the_core_owns_no_clock(self):
         self.assertEqual(1, len(self.problems({"src/raft/raft.cc": "auto t = std::chrono::steady_clock::now();\n"})))
         self.assertEqual(1, len(self.problems({"src/keyspace/a.cc": "#include <thread>\n"})))
         self.assertEqual([], self.problems({"src/raft/raft.cc": "// never steady_clock::now()\n"}))
         self.assertEqual(1, len(self.problems({"src/client/core/session_core.cc": "#include <mutex>\n"})))
-        self.assertEqual([], self.problems({"src/client/transport/io.cc": "#include <mutex>\n"}))
+        self.assertEqual([], self.problems({"src/client/session/io.cc": "#include <mutex>\n"}))
 
     def test_each_way_to_the_world_is_found_in_the_core(self):
         headers = ["thread", "mutex", "condition_variable", "future", "random", "unistd.h", "sys/socket.h", "sys/epoll.h",

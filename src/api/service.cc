@@ -7,7 +7,6 @@
 #include "api/json/batch.h"
 #include "api/json/json.h"
 #include "base/reasons.h"
-#include "net/grpc/status_reason.h"
 
 namespace conclave::api {
 namespace {

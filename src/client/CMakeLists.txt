@@ -8,15 +8,15 @@ target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_
 # The C++ client library. It is installed as one archive that includes its internal dependencies, with the headers
 # of include/. tests/client builds programs against the installed copy.
 conclave_library(conclave_client
-  SOURCES administration.cc claims/election.cc claims/election_observers.cc claims/held.cc claims/held_claims.cc claims/held_state.cc
+  SOURCES administration.cc claims/election.cc session/election_observers.cc claims/held.cc session/held_claims.cc session/held_state.cc
     claims/pending_claim.cc client.cc group/group.cc periodic/periodic.cc
     group/group_watch.cc kv.cc names.cc periodic/period_record.cc session/session.cc session/session_manager.cc
     session/session_stream.cc transport/cluster_choice.cc transport/cluster_survey.cc work/pool.cc
-    transport/io.cc transport/silent_leader_check.cc transport/unary_caller.cc work/consumer.cc work/enqueue.cc work/queue.cc
+    session/io.cc transport/silent_leader_check.cc transport/unary_caller.cc work/consumer.cc work/enqueue.cc work/queue.cc
     work/worker.cc work/working_session.cc
     callbacks/callback_thread.cc callbacks/stop_requests.cc
     keys/key_watch.cc keys/prefixes.cc transport/address_learner.cc transport/checked_channel.cc transport/server_list.cc
-    transport/watch_stream.cc session/side_calls.cc transport/history_check.cc work/schedule.cc
+    session/watch_stream.cc session/side_calls.cc transport/history_check.cc work/schedule.cc
   DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_ranges_proto conclave_session_core Threads::Threads
   BATCHED)
 target_include_directories(conclave_client PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/include)

@@ -2,7 +2,7 @@
 #include <utility>
 
 #include "client/session/session_view.h"
-#include "client/transport/unary.h"
+#include "client/session/unary.h"
 #include "conclave/client.h"
 #include "conclave/v1/election.pb.h"
 #include "conclave/v1/lock.pb.h"

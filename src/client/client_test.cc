@@ -7,7 +7,7 @@
 #include <stdexcept>
 #include <thread>
 
-#include "client/claims/held_state.h"
+#include "client/session/held_state.h"
 #include "client/testing/fake_cluster.h"
 #include "client/testing/recorder.h"
 #include "etcd/rpc.pb.h"

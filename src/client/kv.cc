@@ -3,10 +3,10 @@
 
 #include <utility>
 
-#include "client/claims/held_state.h"
 #include "client/keys/etcd_methods.h"
 #include "client/keys/prefixes.h"
-#include "client/transport/unary.h"
+#include "client/session/held_state.h"
+#include "client/session/unary.h"
 #include "conclave/client/etcd_ranges.pb.h"
 #include "conclave/client/etcd_subset.pb.h"
 #include "conclave/reasons.h"

@@ -3,9 +3,9 @@ find_package(OpenSSL 3.0 REQUIRED)
 find_package(ZLIB REQUIRED)
 
 conclave_library(conclave_net
-  SOURCES client.cc endpoint.cc grpc/grpc_call.cc grpc/grpc_framing.cc grpc/gzip.cc grpc/upload_queue.cc http/http1.cc http/http1_server.cc
+  SOURCES client.cc endpoint.cc http2/grpc_call.cc grpc/grpc_framing.cc grpc/gzip.cc http2/upload_queue.cc http/http1.cc http/http1_server.cc
     http/http_exchange.cc http/origin_guard.cc
-    http/request_fields.cc http/request_queue.cc http2/http2_client.cc http2/http2_request.cc http2/http2_stream.cc loop/alarm.cc
+    http/request_fields.cc http2/request_queue.cc http2/http2_client.cc http2/http2_request.cc http2/http2_stream.cc loop/alarm.cc
     loop/loop.cc loop/timer_heap.cc peer/peer_frame.cc peer/peer_links.cc
     http/request_head.cc http2/frame_allocator.cc peer/peer_sender.cc server.cc tcp/address.cc tcp/dialer.cc tcp/name_lookups.cc
     tcp/tcp_listener.cc tcp/unix_socket.cc tls/certificates.cc

@@ -8,12 +8,13 @@
 
 #include "base/bytes.h"
 #include "net/answer_budget.h"
-#include "net/grpc/upload_queue.h"
-#include "net/http/origin_guard.h"
-#include "net/http2/frame_allocator.h"
 #include "net/server.h"
 
 namespace conclave::net {
+
+class FrameAllocator;
+class OriginGuard;
+class UploadQueue;
 
 // The connection, as its protocol sees it.
 class ProtocolHost {

@@ -16,6 +16,7 @@
 #include "base/error.h"
 #include "base/time.h"
 #include "net/grpc/grpc.h"
+#include "net/grpc/status_reason.h"
 #include "net/loop/loop.h"
 #include "net/port_counts.h"
 #include "net/tls/tls.h"
@@ -76,6 +77,13 @@ class ServerCall {
   std::string collected_parts_;
 };
 
+// Removes the reason unless the caller is our own client. etcd's errors have no details, and its clients may compare
+// whole statuses.
+[[nodiscard]] inline GrpcStatus as_etcd_error(const ServerCall& call, GrpcStatus status) {
+  if (call.header(kFailFastHeader) != "true") status.reason.clear();
+  return status;
+}
+
 // Handles one gRPC call. Service::open() creates it, and the server destroys it after finish() or on_cancel().
 class CallHandler {
  public:
@@ -89,7 +97,7 @@ class CallHandler {
   virtual void on_cancel() = 0;
   // Called when queued_bytes() drops back below 64 KiB, or has_room() has become true.
   virtual void on_drained() {}
-  // Returns false while a large first message had better stay with the client (grpc/upload_queue.h).
+  // Returns false while a large first message had better stay with the client (http2/upload_queue.h).
   [[nodiscard]] virtual bool wants_upload() { return true; }
 };
 
@@ -154,7 +162,7 @@ class Service {
   // Handles a plain request by calling `answer` once, now or later, on the loop's thread. The call is ignored if the
   // connection has closed.
   virtual void on_http(const HttpRequest& request, std::function<void(HttpResponse)> answer) = 0;
-  // Returns how many bytes of large gRPC requests the service wants now. Further ones wait (grpc/upload_queue.h).
+  // Returns how many bytes of large gRPC requests the service wants now. Further ones wait (http2/upload_queue.h).
   [[nodiscard]] virtual size_t upload_room() { return SIZE_MAX; }
   // Returns how many bytes of answers the service has memory for (answer_budget.h).
   [[nodiscard]] virtual size_t answer_room() { return SIZE_MAX; }

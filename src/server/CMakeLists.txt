@@ -18,10 +18,10 @@ conclave_library(conclave_server
     log/recent_log.cc memory/free_memory.cc memory/memory_budget.cc memory/memory_limit.cc memory/memory_monitor.cc
     monitoring/certificates.cc monitoring/cluster_view.cc monitoring/connection_limit_monitor.cc monitoring/findings.cc
     monitoring/process.cc
-    monitoring/slow_write_monitor.cc monitoring/status_exchange.cc monitoring/zones.cc peers/address_frames.cc peers/peer_directory.cc
+    data/slow_write_monitor.cc monitoring/status_exchange.cc monitoring/zones.cc peers/address_frames.cc peers/peer_directory.cc
     peers/peer_network.cc peers/round_trips.cc peers/unreachable_peers.cc plan.cc ports/admin_socket.cc
     ports/client_ports.cc ports/client_urls.cc ports/cluster_guard.cc ports/console.cc ports/descriptors.cc ports/open_ports.cc
-    ports/startup_calls.cc preflight.cc recovery/empty_cluster.cc recovery/prepared_state.cc
+    ports/startup_calls.cc preflight.cc recovery/empty_cluster.cc data/prepared_state.cc
     recovery/rebuild_cluster.cc recovery/recover.cc recovery/restore.cc recovery/snapshot_file.cc server.cc service_manager.cc
     backup/backup_directory.cc backup/backup_scheduler.cc backup/backup_thread.cc data/catch_up_mark.cc
     recovery/saved_keys.cc monitoring/upkeep_view.cc ports/certificate_watcher.cc data/timeline_storage.cc recovery/restored_join.cc
@@ -47,6 +47,6 @@ conclave_test(server_test
     log/log_test.cc memory/memory_test.cc monitoring/findings_test.cc monitoring/process_test.cc monitoring/status_exchange_test.cc
     data/storage_threads_test.cc monitoring/connection_limit_monitor_test.cc peers/address_frames_test.cc peers/round_trips_test.cc
     peers/unreachable_peers_test.cc plan_test.cc ports/client_urls_test.cc ports/descriptors_test.cc recovery/restore_test.cc
-    monitoring/slow_write_monitor_test.cc recovery/recover_test.cc
+    data/slow_write_monitor_test.cc recovery/recover_test.cc
   DEPENDS conclave_server
-  BATCHED APART monitoring/slow_write_monitor_test.cc recovery/recover_test.cc)
+  BATCHED APART data/slow_write_monitor_test.cc recovery/recover_test.cc)

@@ -21,6 +21,7 @@
 #include "server/build.h"
 #include "server/cluster_formation.h"
 #include "server/data/local_storage.h"
+#include "server/data/prepared_state.h"
 #include "server/data/timeline_storage.h"
 #include "server/log/audit.h"
 #include "server/log/log.h"
@@ -42,7 +43,6 @@
 #include "server/ports/open_ports.h"
 #include "server/ports/startup_calls.h"
 #include "server/preflight.h"
-#include "server/recovery/prepared_state.h"
 #include "server/recovery/restored_join.h"
 #include "server/service_manager.h"
 

@@ -3,7 +3,7 @@
 
 #include <gtest/gtest.h>
 
-#include "client/transport/unary.h"
+#include "client/session/unary.h"
 #include "conclave/client.h"
 #include "conclave/v1/auth.pb.h"
 #include "etcd/rpc.pb.h"

@@ -5,8 +5,8 @@
 
 #include <fmt/format.h>
 
+#include "client/session/unary.h"
 #include "client/testing/recorder.h"
-#include "client/transport/unary.h"
 #include "conclave/client.h"
 #include "etcd/rpc.pb.h"
 #include "tests/client/real_server.h"

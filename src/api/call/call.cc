@@ -13,7 +13,6 @@
 #include "base/mark.h"
 #include "base/reasons.h"
 #include "keyspace/commands/purpose.h"
-#include "net/grpc/status_reason.h"
 
 namespace conclave::api {
 namespace {

@@ -30,7 +30,7 @@ inline constexpr uint32_t kFairShareUnits = 256;
 inline constexpr uint32_t kNormalPriorityUnitsMax = 2 * keyspace::kWorkUnitsPerSlice;
 inline constexpr uint32_t kLowPrioritySliceUnits = 128;
 
-// Clients may upload large requests until this much more than the write window is waiting (net/grpc/upload_queue.h).
+// Clients may upload large requests until this much more than the write window is waiting (net/http2/upload_queue.h).
 inline constexpr size_t kUploadsAheadBytes = size_t{2} << 20;
 
 // A stream pauses when this many bytes are unsent. That is enough to keep a connection busy, and bounds the memory that

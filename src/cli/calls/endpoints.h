@@ -17,7 +17,7 @@
 #include "cli/framework/common.h"
 #include "cli/framework/failure.h"
 #include "cli/framework/outcome.h"
-#include "client/transport/io.h"
+#include "client/session/io.h"
 #include "conclave/v1/cluster.pb.h"
 #include "conclave/v1/methods.h"
 #include "env/posix/clock.h"

@@ -6,7 +6,7 @@
 #include <fmt/format.h>
 
 #include "client/core/limits.h"
-#include "client/transport/watch_stream.h"
+#include "client/session/watch_stream.h"
 #include "net/grpc/status_reason.h"
 
 namespace conclave::cli {

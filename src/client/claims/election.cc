@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "client/names.h"
-#include "client/transport/io.h"
+#include "client/session/io.h"
 #include "conclave/reasons.h"
 
 namespace conclave::client {

@@ -6,7 +6,7 @@
 
 #include <fmt/format.h>
 
-#include "client/transport/io.h"
+#include "client/session/io.h"
 #include "conclave/client/etcd_subset.pb.h"
 #include "conclave/election.h"
 #include "conclave/lock.h"

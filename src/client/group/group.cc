@@ -6,7 +6,7 @@
 #include "client/group/group_watch.h"
 #include "client/names.h"
 #include "client/session/session_handle.h"
-#include "client/transport/unary.h"
+#include "client/session/unary.h"
 #include "conclave/client.h"
 #include "conclave/v1/methods.h"
 

@@ -9,7 +9,7 @@
 #include <optional>
 #include <string>
 
-#include "client/transport/watch_stream.h"
+#include "client/session/watch_stream.h"
 #include "conclave/group.h"
 #include "conclave/v1/group.pb.h"
 

@@ -8,8 +8,8 @@
 
 #include "client/keys/etcd_methods.h"
 #include "client/keys/prefixes.h"
-#include "client/transport/unary.h"
-#include "client/transport/watch_stream.h"
+#include "client/session/unary.h"
+#include "client/session/watch_stream.h"
 #include "conclave/client/etcd_ranges.pb.h"
 #include "conclave/kv.h"
 #include "conclave/v1/methods.h"

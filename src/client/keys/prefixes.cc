@@ -6,7 +6,7 @@
 
 #include "client/core/limits.h"
 #include "client/keys/etcd_methods.h"
-#include "client/transport/unary.h"
+#include "client/session/unary.h"
 #include "conclave/client/etcd_ranges.pb.h"
 #include "conclave/kv.h"
 

@@ -3,8 +3,8 @@
 
 #include <memory>
 
+#include "client/session/io.h"
 #include "client/session/session_view.h"
-#include "client/transport/io.h"
 
 namespace conclave::client {
 

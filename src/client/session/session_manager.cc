@@ -6,8 +6,8 @@
 #include <fmt/format.h>
 
 #include "base/assert.h"
-#include "client/claims/held_claims.h"
 #include "client/core/session_operations.h"
+#include "client/session/held_claims.h"
 #include "conclave/reasons.h"
 
 namespace conclave::client {

@@ -10,9 +10,9 @@
 #include <unordered_map>
 #include <vector>
 
-#include "client/claims/election_observers.h"
-#include "client/claims/held_state.h"
 #include "client/core/session_core.h"
+#include "client/session/election_observers.h"
+#include "client/session/held_state.h"
 #include "client/session/session_stream.h"
 #include "client/session/session_view.h"
 #include "conclave/session.h"

@@ -4,7 +4,7 @@
 #include <chrono>
 #include <thread>
 
-#include "client/transport/unary.h"
+#include "client/session/unary.h"
 #include "conclave/clock.h"
 
 namespace conclave::client {

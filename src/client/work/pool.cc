@@ -13,7 +13,7 @@
 #include "client/core/limits.h"
 #include "client/group/group_watch.h"
 #include "client/session/session_view.h"
-#include "client/transport/unary.h"
+#include "client/session/unary.h"
 #include "client/work/newer_calls.h"
 #include "client/work/worker_troubles.h"
 #include "conclave/client.h"

@@ -3,7 +3,7 @@
 
 #include <fmt/format.h>
 
-#include "client/transport/unary.h"
+#include "client/session/unary.h"
 #include "client/work/newer_calls.h"
 #include "client/work/worker_troubles.h"
 #include "conclave/client.h"

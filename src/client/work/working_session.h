@@ -17,9 +17,9 @@
 
 #include "client/callbacks/callback_thread.h"
 #include "client/core/session_core.h"
+#include "client/session/io.h"
 #include "client/session/session_manager.h"
 #include "client/session/session_view.h"
-#include "client/transport/io.h"
 #include "client/transport/promise.h"
 #include "conclave/session.h"
 

@@ -5,7 +5,6 @@
 #include <fmt/format.h>
 
 #include "base/reasons.h"
-#include "net/server.h"
 
 namespace conclave::net {
 
@@ -33,11 +32,6 @@ GrpcStatus with_reason(GrpcStatus status) {
   const std::string_view by_text = reason_of_text(status.message);
   if (status.reason.empty() || reason::reported_as(by_text) == status.reason) status.reason = by_text;
   if (status.reason.empty()) status.reason = reason_of_code(status.code);
-  return status;
-}
-
-GrpcStatus as_etcd_error(const ServerCall& call, GrpcStatus status) {
-  if (call.header(kFailFastHeader) != "true") status.reason.clear();
   return status;
 }
 

@@ -9,8 +9,6 @@
 
 namespace conclave::net {
 
-class ServerCall;
-
 // Our own client sends this header with the value "true".
 inline constexpr std::string_view kFailFastHeader = "conclave-fail-fast";
 
@@ -22,9 +20,5 @@ inline constexpr std::string_view kFailFastHeader = "conclave-fail-fast";
 
 // Fills in the reason of a failure that came without one, and refines one that the text tells more about.
 [[nodiscard]] GrpcStatus with_reason(GrpcStatus status);
-
-// Removes the reason unless the caller is our own client. etcd's errors have no details, and its clients may compare
-// whole statuses.
-[[nodiscard]] GrpcStatus as_etcd_error(const ServerCall& call, GrpcStatus status);
 
 }  // namespace conclave::net

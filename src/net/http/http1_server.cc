@@ -7,6 +7,7 @@
 #include "net/grpc/grpc_framing.h"
 #include "net/http/http1.h"
 #include "net/http/http_exchange.h"
+#include "net/http/origin_guard.h"
 #include "net/protocol.h"
 #include "net/slow_link.h"
 

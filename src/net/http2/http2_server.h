@@ -17,11 +17,14 @@
 
 #include "net/grpc/grpc_framing.h"
 #include "net/http/buffer_quota.h"
+#include "net/http/origin_guard.h"
 #include "net/http/request_head.h"
-#include "net/http/request_queue.h"
+#include "net/http2/frame_allocator.h"
 #include "net/http2/idle_resets.h"
 #include "net/http2/ping_strikes.h"
+#include "net/http2/request_queue.h"
 #include "net/http2/token_bucket.h"
+#include "net/http2/upload_queue.h"
 #include "net/protocol.h"
 
 namespace conclave::net {

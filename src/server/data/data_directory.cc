@@ -10,7 +10,7 @@
 
 #include "server/data/catch_up_mark.h"
 #include "server/data/formation_files.h"
-#include "server/recovery/prepared_state.h"
+#include "server/data/prepared_state.h"
 #include "wal/blank.h"
 #include "wal/log.h"
 #include "wal/snapshot.h"

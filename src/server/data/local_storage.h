@@ -11,8 +11,8 @@
 #include "api/service.h"
 #include "server/background_thread.h"
 #include "server/data/data_directory.h"
+#include "server/data/slow_write_monitor.h"
 #include "server/data/storage_threads.h"
-#include "server/monitoring/slow_write_monitor.h"
 
 namespace conclave::server {
 

@@ -4,7 +4,6 @@
 
 #include "api/cluster/members.h"
 #include "base/reasons.h"
-#include "net/grpc/status_reason.h"
 #include "server/log/log.h"
 #include "server/ports/client_urls.h"
 #include "server/ports/descriptors.h"

@@ -6,7 +6,6 @@
 #include "api/common/status.h"
 #include "base/reasons.h"
 #include "conclave/v1/cluster.pb.h"
-#include "net/grpc/status_reason.h"
 #include "server/ports/decided_call.h"
 
 namespace conclave::server {

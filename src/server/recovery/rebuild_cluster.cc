@@ -10,8 +10,8 @@
 #include "node/membership/placement.h"
 #include "server/data/data_directory.h"
 #include "server/data/formation_files.h"
+#include "server/data/prepared_state.h"
 #include "server/recovery/old_directory.h"
-#include "server/recovery/prepared_state.h"
 #include "server/recovery/restored_join.h"
 
 namespace conclave::server {

@@ -1,4 +1,4 @@
-#include "net/http/request_queue.h"
+#include "net/http2/request_queue.h"
 
 #include "net/http2/http2_server.h"
 

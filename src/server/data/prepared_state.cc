@@ -1,4 +1,4 @@
-#include "server/recovery/prepared_state.h"
+#include "server/data/prepared_state.h"
 
 #include <algorithm>
 #include <utility>

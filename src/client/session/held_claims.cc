@@ -1,4 +1,4 @@
-#include "client/claims/held_claims.h"
+#include "client/session/held_claims.h"
 #include "conclave/reasons.h"
 
 #include <algorithm>

@@ -1,6 +1,6 @@
-#include "client/claims/election_observers.h"
+#include "client/session/election_observers.h"
 
-#include "client/transport/io.h"
+#include "client/session/io.h"
 
 namespace conclave::client {
 

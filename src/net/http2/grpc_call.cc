@@ -11,7 +11,6 @@
 #include "base/mark.h"
 #include "base/reasons.h"
 #include "net/grpc/gzip.h"
-#include "net/grpc/status_reason.h"
 #include "net/http2/http2_server.h"
 
 namespace conclave::net {

@@ -1,4 +1,4 @@
-#include "client/transport/watch_stream.h"
+#include "client/session/watch_stream.h"
 
 #include <utility>
 #include "client/core/limits.h"

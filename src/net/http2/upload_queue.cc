@@ -1,4 +1,4 @@
-#include "net/grpc/upload_queue.h"
+#include "net/http2/upload_queue.h"
 
 #include <utility>
 

@@ -8,7 +8,7 @@
 #include <mutex>
 #include <string>
 
-#include "client/transport/io.h"
+#include "client/session/io.h"
 
 namespace conclave::client {
 

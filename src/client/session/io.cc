@@ -1,10 +1,10 @@
-#include "client/transport/io.h"
+#include "client/session/io.h"
 
 #include <csignal>
 #include <utility>
 
 #include "base/assert.h"
-#include "client/transport/watch_stream.h"
+#include "client/session/watch_stream.h"
 #include "conclave/reasons.h"
 #include "env/posix/random.h"
 

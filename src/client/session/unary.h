@@ -4,7 +4,7 @@
 #include <string>
 #include <utility>
 
-#include "client/transport/io.h"
+#include "client/session/io.h"
 #include "conclave/reasons.h"
 #include "conclave/v1/methods.h"
 

@@ -6,8 +6,8 @@
 #include <memory>
 #include <string>
 
-#include "client/claims/held_state.h"
 #include "client/core/session_core.h"
+#include "client/session/held_state.h"
 
 namespace conclave::client {
 

@@ -1,4 +1,4 @@
-#include "server/monitoring/slow_write_monitor.h"
+#include "server/data/slow_write_monitor.h"
 
 #include <fmt/format.h>
 

@@ -1,9 +1,9 @@
-#include "client/claims/held_state.h"
+#include "client/session/held_state.h"
 
 #include <utility>
 
 #include "base/assert.h"
-#include "client/transport/io.h"
+#include "client/session/io.h"
 #include "conclave/reasons.h"
 
 namespace conclave::client {
