@@ -23,7 +23,7 @@ conclave_fuzz(fuzz_timeline SOURCES fuzz_timeline.cc DEPENDS conclave_timeline)
 # Users, roles and tokens.
 conclave_fuzz(fuzz_access SOURCES fuzz_access.cc DEPENDS conclave_access)
 
-# Sessions and the system records of the layers.
+# Sessions and the system records of the primitives.
 if(TARGET conclave_coordination AND TARGET conclave_node)
   conclave_fuzz(fuzz_layers_sessions SOURCES fuzz_layers_sessions.cc DEPENDS conclave_coordination conclave_node)
 endif()

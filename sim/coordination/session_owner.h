@@ -29,7 +29,7 @@ class SessionOwner;
 
 // Returns whether the servers load their pools and queues again after almost every entry, instead of only a huge one.
 [[nodiscard]] inline bool reloads_often(const NodeKnobs& knobs) {
-  return knobs.sessions.pool_events_per_entry_max < coordination::SessionsOptions().pool_events_per_entry_max;
+  return knobs.sessions.pool_events_per_entry_max < coordination::CoordinatorOptions().pool_events_per_entry_max;
 }
 
 // The state shared by all session clients of a run.

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "api/common/options.h"
-#include "coordination/common/sessions_options.h"
+#include "coordination/common/coordinator_options.h"
 #include "node/replica.h"
 #include "node/storage/storage.h"
 #include "sim/node/node_check.h"
@@ -30,7 +30,7 @@ inline constexpr ClusterId kNodeClusterId{77};
 struct NodeKnobs {
   node::ReplicaOptions replica;  // identity and seed are set for each start
   node::StorageOptions storage;
-  coordination::SessionsOptions sessions;
+  coordination::CoordinatorOptions sessions;
   std::vector<decltype(sessions.rules_of_zone)> time_zone_rules;  // which the machines take in turn, or empty
   node::WriteWindow::Options fair_window = api::ServiceOptions().fair_window;
   uint64_t clients = 8;

@@ -12,7 +12,7 @@ conclave_library(conclave_api
     monitoring/claim_history.cc monitoring/diagnose.cc
     methods.cc monitoring/http.cc monitoring/longest_wait.cc monitoring/metrics_text.cc admission/accounts.cc namespaces/description.cc
     admission/fair_writes.cc admission/limiter.cc native/inspection.cc service.cc service_state_check.cc
-    monitoring/grpc_services.cc monitoring/history.cc namespaces/namespace_calls.cc native/groups.cc native/key_usage.cc
+    monitoring/grpc_services.cc monitoring/chart_samples.cc namespaces/namespace_calls.cc native/groups.cc native/key_usage.cc
     native/session_adoptions.cc native/session_stream_calls.cc native/session_streams.cc native/sessions.cc native/sessions_host.cc
     native/group_feed.cc admission/classification.cc admission/move_guard.cc json/batch.cc json/plain_json.cc
     cluster/upkeep_calls.cc

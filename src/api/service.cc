@@ -55,7 +55,7 @@ std::unique_ptr<net::CallHandler> Service::open(net::ServerCall& call) {
                                "web pages may change nothing on this server: use the command line, or start the server "
                                "with --console full")));
   }
-  return method->handler({context_, claims_, sessions_, group_feeds_, history_, *this, timeline_}, call, *method);
+  return method->handler({context_, claims_, sessions_, group_feeds_, chart_samples_, *this, timeline_}, call, *method);
 }
 
 std::unique_ptr<net::HttpHandler> Service::open_http(const net::HttpRequest& request, net::HttpResponder& answer) {
@@ -175,7 +175,7 @@ void Service::turn_end(Instant now) {
   if (alarms().is_full() && !alarms().is_active(AlarmKind::kNoSpace)) context_.timers().set(alarm_keeper_, now);
   context_.turn_end(now);
   group_feeds_.turn_end();
-  history_.turn_end(now);
+  chart_samples_.turn_end(now);
 }
 
 }  // namespace conclave::api

@@ -15,8 +15,8 @@
 #include "api/cluster/members.h"
 #include "api/common/options.h"
 #include "api/etcd/claims.h"
+#include "api/monitoring/chart_samples.h"
 #include "api/monitoring/claim_history.h"
-#include "api/monitoring/history.h"
 #include "api/monitoring/http.h"
 #include "api/native/group_feed.h"
 #include "api/native/sessions_host.h"
@@ -92,7 +92,7 @@ class Service final : public net::Service, public node::ReplicaClients {
   MemberPublisher member_publisher_;
   AlarmKeeper alarm_keeper_;
   Http http_;
-  History history_{context_, claims_, sessions_};
+  ChartSamples chart_samples_{context_, claims_, sessions_};
   uint64_t member_records_version_ = 1;
 };
 

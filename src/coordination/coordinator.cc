@@ -42,14 +42,14 @@ ProposalOutcome outcome_of(const RequestResult& answer) {
 // Owns the primitives and what they share, and routes requests, applied entries and timers to them.
 class Coordinator::Impl {
  public:
-  Impl(const SessionsOptions& limits, SessionsBackend& server) : options(limits), backend(server) {}
+  Impl(const CoordinatorOptions& limits, SessionsBackend& server) : options(limits), backend(server) {}
 
   void request(Instant now, StreamId id, const v1::SessionRequest& request);
   void wake_parked_operations(Instant now, const keyspace::Applied& applied);
   void run_deferred(Instant now);
   void propose(Instant now);
 
-  const SessionsOptions options;
+  const CoordinatorOptions options;
   SessionsBackend& backend;
   PendingRequests pending;
   StreamRegistry registry{options.sessions_per_stream_max, backend};
@@ -84,7 +84,7 @@ class Coordinator::Impl {
   Term leader_term;
 };
 
-Coordinator::Coordinator(const SessionsOptions& options, SessionsBackend& backend)
+Coordinator::Coordinator(const CoordinatorOptions& options, SessionsBackend& backend)
     : impl_(std::make_unique<Impl>(options, backend)) {
   for (Primitive* primitive : impl_->primitives) primitive->rebuild();
 }

@@ -16,8 +16,8 @@
 #include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/session.pb.h"
+#include "coordination/common/coordinator_options.h"
 #include "coordination/common/sessions_backend.h"
-#include "coordination/common/sessions_options.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
@@ -28,7 +28,7 @@ class Timers;
 
 class Coordinator {
  public:
-  Coordinator(const SessionsOptions& options, SessionsBackend& backend);
+  Coordinator(const CoordinatorOptions& options, SessionsBackend& backend);
   Coordinator(const Coordinator&) = delete;
   Coordinator& operator=(const Coordinator&) = delete;
   ~Coordinator();

@@ -18,12 +18,12 @@ class RandomRun {
   // The low limits make ordinary entries take the paths of large ones.
   explicit RandomRun(uint64_t seed)
       : random_(seed),
-        backend_(seed % 2 == 0 ? SessionsOptions()
-                               : SessionsOptions{.lease_keys_per_turn = 2,
-                                                 .rechecks_per_turn = 1,
-                                                 .events_per_entry_max = 3,
-                                                 .pool_events_per_entry_max = 4,
-                                                 .pool_keys_per_turn = 2}) {
+        backend_(seed % 2 == 0 ? CoordinatorOptions()
+                               : CoordinatorOptions{.lease_keys_per_turn = 2,
+                                                    .rechecks_per_turn = 1,
+                                                    .events_per_entry_max = 3,
+                                                    .pool_events_per_entry_max = 4,
+                                                    .pool_keys_per_turn = 2}) {
     if (seed % 5 == 0) backend_.level = 5;
     backend_.coordinator().set_leading(Term(backend_.term));
     for (int64_t session = 1; session <= 4; ++session) connect(session);

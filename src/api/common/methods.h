@@ -20,10 +20,10 @@ class Check;
 
 namespace conclave::api {
 
+class ChartSamples;
 class Claims;
 class Context;
 class GroupFeeds;
-class History;
 class SessionsHost;
 class Timeline;
 struct Method;
@@ -34,7 +34,7 @@ struct ServiceParts {
   Claims& claims;
   SessionsHost& sessions;
   GroupFeeds& group_feeds;
-  const History& history;
+  const ChartSamples& chart_samples;
   net::Service& service;
   Timeline& timeline;
 };

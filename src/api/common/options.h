@@ -11,7 +11,7 @@
 #include "api/common/page_access.h"
 #include "base/time.h"
 #include "base/types.h"
-#include "coordination/common/sessions_options.h"
+#include "coordination/common/coordinator_options.h"
 #include "coordination/inspection/forced_action.h"
 #include "node/common/write_window.h"
 #include "node/membership/placement.h"
@@ -94,7 +94,7 @@ struct ServiceOptions {
   // The window that namespaces share (admission/fair_writes.h).
   node::WriteWindow::Options fair_window{.period = std::chrono::milliseconds(50)};
   AccessOptions access;
-  coordination::SessionsOptions sessions;
+  coordination::CoordinatorOptions sessions;
 };
 
 }  // namespace conclave::api

@@ -15,7 +15,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// This is the server's limit for one stream (coordination::SessionsOptions).
+// This is the server's limit for one stream (coordination::CoordinatorOptions).
 constexpr size_t kSessionsMax = 16'384;
 // The limit on pending operations per session. Only 64 of them are in flight at a time. Releases are exempt.
 constexpr size_t kOperationsMax = 16'384;

@@ -15,7 +15,7 @@
 namespace conclave::coordination {
 namespace {
 
-// Limits the delayed claims of one session. SessionsOptions allows a session no more claims than this.
+// Limits the delayed claims of one session. CoordinatorOptions allows a session no more claims than this.
 constexpr size_t kDelayedClaimsMax = 4000;
 // Each claim can need a guard for itself and one for the lease of its delay.
 constexpr size_t kGuardsPerClaim = 2;

@@ -28,7 +28,7 @@ class ElectionPrimitive final : public Primitive {
   void on_stream_closed(StreamId stream) override { observers_.stop(stream); }
 
  private:
-  const SessionsOptions& options_;
+  const CoordinatorOptions& options_;
   SessionsBackend& backend_;
   SessionClaims& claims_;
   NameWatch watch_;

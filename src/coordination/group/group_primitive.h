@@ -22,7 +22,7 @@ class GroupPrimitive final : public Primitive {
   void forget(SessionId session) override { members_.forget(session); }
 
  private:
-  const SessionsOptions& options_;
+  const CoordinatorOptions& options_;
   SessionMembers members_;
 };
 

@@ -24,7 +24,7 @@ class LockPrimitive final : public Primitive {
   void check_state(StateCheck& check) const override { claims_.check_state(check); }
 
  private:
-  const SessionsOptions& options_;
+  const CoordinatorOptions& options_;
   SessionClaims& claims_;
 };
 

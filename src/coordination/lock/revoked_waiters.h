@@ -44,7 +44,7 @@ class RevokedWaiters final : public Primitive {
   // Returns whether the suspect still waits without permission.
   [[nodiscard]] bool add_removal(const Suspect& suspect, CommandBuilder& command);
 
-  const SessionsOptions& options_;
+  const CoordinatorOptions& options_;
   SessionsBackend& backend_;
   SessionClaims& claims_;
   bool is_leader_ = false;

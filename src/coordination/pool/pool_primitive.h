@@ -37,7 +37,7 @@ class PoolPrimitive final : public Primitive {
  private:
   void follow_events(const keyspace::Applied& applied);
 
-  const SessionsOptions& options_;
+  const CoordinatorOptions& options_;
   SessionsBackend& backend_;
   SessionItems items_;
   Pools pools_;

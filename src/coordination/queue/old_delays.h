@@ -35,7 +35,7 @@ class OldDelays final : public Primitive {
   void ask_leader();
   void add_conversion(Instant now, LeaseId lease, Instant ends_by, CommandBuilder& command) const;
 
-  const SessionsOptions& options_;
+  const CoordinatorOptions& options_;
   SessionsBackend& backend_;
   PendingRequests& pending_;
   std::optional<std::string> next_key_to_load_;

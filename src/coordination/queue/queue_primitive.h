@@ -29,7 +29,7 @@ class QueuePrimitive final : public Primitive {
  private:
   void follow_events(Instant now, const keyspace::Applied& applied);
 
-  const SessionsOptions& options_;
+  const CoordinatorOptions& options_;
   SessionsBackend& backend_;
   StreamRegistry& registry_;
   Operations& operations_;

@@ -45,7 +45,7 @@ class TaskCleanup final : public Primitive {
   // Returns false if the task's records need no change.
   [[nodiscard]] bool add_cleanup(const TaskName& name, CommandBuilder& command) const;
 
-  const SessionsOptions& options_;
+  const CoordinatorOptions& options_;
   SessionsBackend& backend_;
   // The keys of other queues cost only a look-up here.
   std::set<std::string, std::less<>> queues_with_records_;

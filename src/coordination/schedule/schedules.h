@@ -74,7 +74,7 @@ class Schedules final : public Primitive {
   void add_step(Entries::value_type& entry, Batch& batch);
   void add_run(const std::string& name, int64_t instant, StoredSchedule& schedule, Batch& batch) const;
 
-  const SessionsOptions& options_;
+  const CoordinatorOptions& options_;
   SessionsBackend& backend_;
   Entries entries_;
   Lines lines_;  // without those that have nothing to do, or whose namespace is closed

@@ -15,8 +15,8 @@
 #include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/session.pb.h"
+#include "coordination/common/coordinator_options.h"
 #include "coordination/common/proposal_outcome.h"
-#include "coordination/common/sessions_options.h"
 #include "coordination/session/operations.h"
 #include "keyspace/interface.h"
 
@@ -26,7 +26,7 @@ class StateCheck;
 
 // The parts of Sessions that all primitives share.
 struct SessionParts {
-  const SessionsOptions& options;
+  const CoordinatorOptions& options;
   SessionsBackend& backend;
   PendingRequests& pending;
   StreamRegistry& registry;

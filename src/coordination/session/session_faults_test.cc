@@ -33,7 +33,7 @@ TEST_F(SessionsTest, AnOwnersClaimLingersAndAWaitersDoesNot) {
 
 // The longest names, a delay of its own for each, and waits behind several holders make the largest command.
 TEST_F(SessionsTest, ASessionAtTheLimitOfClaimsExpiresWithAllItsDelays) {
-  const uint32_t count = SessionsOptions().claims_per_session_max;
+  const uint32_t count = CoordinatorOptions().claims_per_session_max;
   const auto name_of_lock = [](uint32_t number) { return fmt::format("{:0512}", number); };
   for (const int64_t session : {1, 2, 3, 4}) {
     open(session);

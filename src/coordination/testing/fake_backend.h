@@ -26,7 +26,9 @@ inline constexpr LeaseId kEtcdClientLease{0x7e57};
 
 class FakeBackend : public SessionsBackend {
  public:
-  explicit FakeBackend(const SessionsOptions& options = {}) : coordinator_(options, *this) { coordinator_.work(now); }
+  explicit FakeBackend(const CoordinatorOptions& options = {}) : coordinator_(options, *this) {
+    coordinator_.work(now);
+  }
 
   // ---- SessionsBackend ----
   const keyspace::View& view() const override { return view_; }
@@ -238,7 +240,7 @@ class FakeBackend : public SessionsBackend {
 // The backend of unit tests and fuzzers. It aborts if a primitive's state disagrees with the keyspace (state_check.h).
 class CheckedBackend final : public FakeBackend {
  public:
-  explicit CheckedBackend(const SessionsOptions& options = {}) : FakeBackend(options) { checks_state = true; }
+  explicit CheckedBackend(const CoordinatorOptions& options = {}) : FakeBackend(options) { checks_state = true; }
 };
 
 // Formats a response on one line, such as "7 granted orders@12" or "7#3 error WOULD_BLOCK".

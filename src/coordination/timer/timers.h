@@ -78,7 +78,7 @@ class Timers final : public Primitive {
   void add_end(const std::string& key, CommandBuilder& command) const;
   void add_start(Instant now, const std::string& key, CommandBuilder& command) const;
 
-  const SessionsOptions& options_;
+  const CoordinatorOptions& options_;
   SessionsBackend& backend_;
   TimerMap timers_;
   // Their keys point into timers_.

@@ -6,7 +6,7 @@ import signal
 import subprocess
 from unittest import mock
 
-from history_tools import HELD, Historian
+from lineage_tools import HELD, Historian
 
 import conclave
 from harness import HOST, cluster, suite

@@ -1,4 +1,4 @@
-// The limits of sessions and of the work that one turn of the event loop does for them.
+// The limits of sessions and primitives, and of the work that one turn of the event loop does for them.
 #pragma once
 
 #include <cstddef>
@@ -6,7 +6,7 @@
 
 namespace conclave::coordination {
 
-struct SessionsOptions {
+struct CoordinatorOptions {
   size_t sessions_per_stream_max = 16'384;
   // Limits a session's operations in flight. A correct client never exceeds kSessionDedupWindow.
   size_t operations_per_session_max = 64;

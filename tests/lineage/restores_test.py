@@ -2,7 +2,7 @@
 """However often a cluster is restored or recovered, its histories never mix and no token is given twice."""
 import shutil
 
-from history_tools import HELD, Historian
+from lineage_tools import HELD, Historian
 
 from harness import HOST, cluster, suite
 from harness.codes import UNAVAILABLE, USAGE

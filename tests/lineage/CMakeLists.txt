@@ -1,7 +1,7 @@
 # One cluster, one history: restores, lost disks and copied directories, on real servers.
 foreach(part restores sessions lost_disks directories clients)
-  add_test(NAME history.${part}
+  add_test(NAME lineage.${part}
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/${part}_test.py --conclave $<TARGET_FILE:conclave>)
-  set_tests_properties(history.${part} PROPERTIES TIMEOUT 600)
+  set_tests_properties(lineage.${part} PROPERTIES TIMEOUT 600)
 endforeach()
-conclave_long_tests(history.restores history.sessions history.lost_disks history.clients)
+conclave_long_tests(lineage.restores lineage.sessions lineage.lost_disks lineage.clients)

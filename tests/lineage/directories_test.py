@@ -3,7 +3,7 @@
 import os
 import subprocess
 
-from history_tools import Historian
+from lineage_tools import Historian
 
 from harness import HOST, cluster, suite
 from harness.codes import LOCAL_IO, USAGE

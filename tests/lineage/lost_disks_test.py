@@ -5,7 +5,7 @@ import shutil
 import signal
 import time
 
-from history_tools import HELD, Historian
+from lineage_tools import HELD, Historian
 
 from harness import HOST, cluster, suite
 from harness.codes import LOCAL_IO, UNAVAILABLE

@@ -3,7 +3,7 @@
 import json
 import subprocess
 
-from history_tools import HELD, Historian
+from lineage_tools import HELD, Historian
 
 from harness import suite
 from harness.calls import fetch

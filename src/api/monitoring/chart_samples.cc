@@ -1,4 +1,4 @@
-#include "api/monitoring/history.h"
+#include "api/monitoring/chart_samples.h"
 
 #include <numeric>
 #include <utility>
@@ -28,17 +28,17 @@ bool is_counted(const Method& method) {
 class HistoryCall final : public UnaryCall {
  public:
   HistoryCall(const ServiceParts& parts, net::ServerCall& wire, const Method& method)
-      : UnaryCall(parts.context, wire, method), history_(parts.history) {}
+      : UnaryCall(parts.context, wire, method), chart_samples_(parts.chart_samples) {}
 
  private:
-  void on_request(ByteView) override { answer(history_.encode()); }
+  void on_request(ByteView) override { answer(chart_samples_.encode()); }
 
-  const History& history_;
+  const ChartSamples& chart_samples_;
 };
 
 }  // namespace
 
-History::Counters History::read_counters(Instant now) const {
+ChartSamples::Counters ChartSamples::read_counters(Instant now) const {
   const Metrics& metrics = context_.metrics();
   Counters counters{.at = now, .leader_changes = metrics.leader_changes};
   for (const Method& method : methods()) {
@@ -56,7 +56,7 @@ History::Counters History::read_counters(Instant now) const {
   return counters;
 }
 
-void History::take_sample(Instant now) {
+void ChartSamples::take_sample(Instant now) {
   next_sample_at_ = now + kSampleInterval;
   const Counters counters = read_counters(now);
   const std::optional<Counters> before = std::exchange(previous_, counters);
@@ -78,7 +78,7 @@ void History::take_sample(Instant now) {
   if (samples_.size() > kSamplesMax) samples_.pop_front();
 }
 
-std::string History::encode() const {
+std::string ChartSamples::encode() const {
   v1::ServerHistory history;
   history.set_interval_ms(static_cast<uint32_t>(to_milliseconds(kSampleInterval)));
   for (const Sample& sample : samples_) {

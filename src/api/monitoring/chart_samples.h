@@ -11,9 +11,9 @@
 
 namespace conclave::api {
 
-class History {
+class ChartSamples {
  public:
-  History(Context& context, const Claims& claims, const SessionsHost& sessions)
+  ChartSamples(Context& context, const Claims& claims, const SessionsHost& sessions)
       : context_(context), claims_(claims), sessions_(sessions) {}
 
   // It sets no timer, because Raft's ticks already wake the event loop more often than this needs.
