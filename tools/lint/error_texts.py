@@ -29,15 +29,14 @@ FUNCTION = (r"(?:strings\.(?:Contains|HasPrefix|HasSuffix|Index|EqualFold|CutPre
             r"|regex_search|regex_match|strstr)")
 SENTENCE = r'"[^"\n]*[A-Za-z:] [a-zA-Z][^"\n]*"'
 CAPITALS = r'"([A-Z][A-Z_]{2,})"'
-REASON = r'(?:(?:\w+::)*reason::k\w+|k\w+Reason\b|"(?!CONCLAVE_|NOTIFY_)[A-Z]+_[A-Z_]+[:"])'
-# The places where a literal is a reason.
-REASON_LITERALS = [re.compile(pattern + CAPITALS) for pattern in (
-    r"\bk(?:Canceled|Unknown|InvalidArgument|DeadlineExceeded|NotFound|AlreadyExists|PermissionDenied|ResourceExhausted|Aborted"
-    r"|FailedPrecondition|OutOfRange|Unimplemented|Internal|Unavailable|DataLoss|Unauthenticated),\s*",
-    r"\b(?:Rejected|NotApplied|NotAcquired|Unknown|UnknownOutcome|Lost)(?:Exception)?\(\s*",
-    r"\b(?:newError\(\w+, |Refusal\{|ErrorKind::k\w+,\s*|(?:stop|lose|lost|call_off|callOff)\((?:\(\*Grant\)\.\w+, )?)",
-    r"(?:\bk\w+Reason =|\.reason =|\bReason:|\.Reason =) ",
-    r"\b[rR]eason(?:\(\w*\))?(?: [!=]= |\.equals\()")]
+REASON = r'(?:(?:\w+::)*reason::k\w+|"(?!CONCLAVE_|NOTIFY_)[A-Z]+_[A-Z_]+[:"])'
+# C++ has a constant for each reason, which the compiler checks. A reason follows a code or a kind, or is set or compared.
+CPP_REASON_LITERAL = re.compile(r"(?:(?:\{|error\(|refuse\()\s*(?:\w+::)*k\w+,|[rR]eason(?:\(\))? [!=]?=)\s*" + CAPITALS)
+# The places where a literal is a reason in the other languages.
+REASON_LITERAL = re.compile(
+    r"(?:\b(?:Rejected|NotApplied|NotAcquired|Unknown|UnknownOutcome|Lost)(?:Exception)?\(\s*"
+    r"|\b(?:newError\(\w+, |Refusal\{|(?:stop|lose|lost|call_off|callOff)\((?:\(\*Grant\)\.\w+, )?)"
+    r"|\b[rR]eason(?:\(\w*\))?(?: [!=]?= |: |\.equals\())" + CAPITALS)
 # These are no errors. They say why a stream ends (session.proto), and why a pool's item has no owner (pool.proto).
 OTHER_REASONS = {"MOVED", "NO_WORKERS"}
 
@@ -77,9 +76,13 @@ def check(root: pathlib.Path) -> list[str]:
         lines = code.split("\n")
         for index in sorted({code.count("\n", 0, found.start()) for found in decisions_by_text(code)}):
             problems.append(f"{name}:{index + 1}: decide by the error's reason, and not by its text: {lines[index].strip()}")
-        for found in (found for pattern in REASON_LITERALS for found in pattern.finditer(code) if found[1] not in known):
+        is_cpp = path.suffix in (".cc", ".h")
+        for found in (CPP_REASON_LITERAL if is_cpp else REASON_LITERAL).finditer(code):
             number = code.count("\n", 0, found.end()) + 1
-            problems.append(f"{name}:{number}: add the reason {found[1]} to {TABLE}, and run tools/build/reasons.py")
+            if found[1] not in known:
+                problems.append(f"{name}:{number}: add the reason {found[1]} to {TABLE}, and run tools/build/reasons.py")
+            elif is_cpp and found[1] not in OTHER_REASONS:
+                problems.append(f"{name}:{number}: use the constant of {found[1]} in base/reasons.h")
     return problems
 
 

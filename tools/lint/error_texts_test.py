@@ -51,9 +51,14 @@ class ErrorTexts(unittest.TestCase):
             GO: ['return newError(ErrLost, "NEW_ONE", "no")', 'if Reason(err) == "NEW_ONE" {}', 'return &Error{Reason: "NEW_ONE"}'],
             JAVA: ['throw new LostException("NEW_ONE", "no");', 'if (error.reason().equals("NEW_ONE")) {}']})
 
+    def test_cpp_may_not_spell_a_reason(self):
+        self.expect("use the constant of NO_POOL", {
+            CPP: ['return Error{ErrorKind::kRejected, "NO_POOL", "no"};', 'constexpr std::string_view kNoPoolReason = "NO_POOL";',
+                  'status.reason = "NO_POOL";']})
+
     def test_other_code_passes(self):
         self.expect("", {
-            CPP: ['if (error.reason == "NO_POOL" || error.message.empty()) print(error.message);', 'if (url.starts_with("https://")) {}',
+            CPP: ['if (error.reason == reason::kNoPool || error.message.empty()) print(error.message);', 'if (url.starts_with("https://")) {}',
                   '// error.message.contains("large")'],
             PYTHON: ['if "result" not in line: raise Rejected("NO_POOL", f"no: {error.message}")', '"""a "b c" in d"""'],
             GO: ['if response.Message == "" && strings.Contains(name, "/") {}'],
