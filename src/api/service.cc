@@ -6,7 +6,6 @@
 #include "api/common/status.h"
 #include "api/json/batch.h"
 #include "api/json/json.h"
-#include "base/reasons.h"
 
 namespace conclave::api {
 namespace {

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/state_check.h"
 #include "coordination/election/election_primitive.h"

@@ -10,7 +10,6 @@
 #include "api/call/logins.h"
 #include "base/assert.h"
 #include "base/base64.h"
-#include "base/reasons.h"
 #include "conclave/v1/auth.pb.h"
 #include "etcd/rpc.pb.h"
 

@@ -11,7 +11,6 @@
 #include "api/gate/needs.h"
 #include "base/assert.h"
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "keyspace/commands/purpose.h"
 
 namespace conclave::api {

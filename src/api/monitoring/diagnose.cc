@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "api/call/call.h"
-#include "base/reasons.h"
 #include "conclave/v1/methods.h"
 #include "diagnosis/examination.h"
 #include "diagnosis/namespace_problems.h"

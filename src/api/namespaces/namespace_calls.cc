@@ -11,7 +11,6 @@
 #include "api/namespaces/description.h"
 #include "api/native/session_stream_calls.h"
 #include "base/key_layout.h"
-#include "base/reasons.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/move/old_marker.h"
 

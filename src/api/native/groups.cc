@@ -14,7 +14,6 @@
 #include "base/assert.h"
 #include "base/key_layout.h"
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
 #include "coordination/work/pool_records.h"

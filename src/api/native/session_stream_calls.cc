@@ -7,7 +7,6 @@
 
 #include "api/call/stream_call.h"
 #include "base/mark.h"
-#include "base/reasons.h"
 
 namespace conclave::api {
 namespace {

@@ -14,7 +14,6 @@
 #include "api/native/session_stream_calls.h"
 #include "api/native/sessions_host.h"
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "conclave/v1/election.pb.h"
 #include "conclave/v1/lock.pb.h"
 #include "conclave/v1/session.pb.h"

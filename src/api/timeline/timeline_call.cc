@@ -9,7 +9,6 @@
 
 #include "api/call/call.h"
 #include "api/timeline/timeline.h"
-#include "base/reasons.h"
 #include "conclave/v1/timeline.pb.h"
 #include "coordination/common/recipe.h"
 #include "coordination/schedule/schedule_records.h"

@@ -1,7 +1,5 @@
 #include "coordination/common/refusal.h"
 
-#include "base/reasons.h"
-
 namespace conclave::coordination {
 
 using keyspace::ErrorId;

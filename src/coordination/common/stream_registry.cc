@@ -5,7 +5,6 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
-#include "base/reasons.h"
 
 namespace conclave::coordination {
 

@@ -2,7 +2,6 @@
 
 #include <string>
 
-#include "base/reasons.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/common/recipe.h"
 #include "coordination/election/elections.h"

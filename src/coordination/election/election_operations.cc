@@ -1,7 +1,6 @@
 #include "coordination/election/election_operations.h"
 
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"

@@ -4,7 +4,6 @@
 
 #include "base/key_layout.h"
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"

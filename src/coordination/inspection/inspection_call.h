@@ -9,7 +9,6 @@
 
 #include "access/check.h"
 #include "base/assert.h"
-#include "base/reasons.h"
 #include "base/time.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/refusal.h"

@@ -5,7 +5,6 @@
 
 #include <fmt/format.h>
 
-#include "base/reasons.h"
 #include "coordination/common/retired_sessions.h"
 #include "coordination/inspection/named_calls.h"
 #include "keyspace/tables/clearance.h"

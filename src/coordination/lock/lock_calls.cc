@@ -7,7 +7,6 @@
 #include <fmt/format.h>
 
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "coordination/claims/owned_claim.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"

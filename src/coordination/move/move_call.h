@@ -5,7 +5,6 @@
 #include <string>
 #include <string_view>
 
-#include "base/reasons.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/move/move_calls.h"
 #include "coordination/move/transitions.h"

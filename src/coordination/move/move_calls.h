@@ -1,7 +1,6 @@
 // The calls that moving a namespace needs (conclave/v1/move.proto).
 #pragma once
 
-#include "base/reasons.h"
 #include "coordination/inspection/inspection_call.h"
 
 namespace conclave::coordination {

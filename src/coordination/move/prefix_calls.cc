@@ -5,7 +5,6 @@
 #include <string_view>
 
 #include "base/key_layout.h"
-#include "base/reasons.h"
 #include "conclave/v1/move.pb.h"
 #include "coordination/move/drain.h"
 #include "coordination/move/facts.h"

@@ -8,7 +8,6 @@
 
 #include <fmt/format.h>
 
-#include "base/reasons.h"
 #include "coordination/inspection/inspection_call.h"
 #include "coordination/pool/pool_commands.h"
 #include "coordination/pool/pools.h"

@@ -3,7 +3,6 @@
 
 #include <fmt/format.h>
 
-#include "base/reasons.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/pool/pool_call.h"
 #include "coordination/pool/pool_calls.h"

@@ -4,7 +4,6 @@
 #include <set>
 
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/queue/queue_commands.h"

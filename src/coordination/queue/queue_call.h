@@ -7,7 +7,6 @@
 
 #include <fmt/format.h>
 
-#include "base/reasons.h"
 #include "coordination/inspection/inspection_call.h"
 #include "coordination/queue/queues.h"
 #include "coordination/work/pool_records.h"

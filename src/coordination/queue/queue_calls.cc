@@ -5,7 +5,6 @@
 
 #include <fmt/format.h>
 
-#include "base/reasons.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"

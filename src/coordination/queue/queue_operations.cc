@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"

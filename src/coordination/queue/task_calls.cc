@@ -11,7 +11,6 @@
 
 #include <fmt/format.h>
 
-#include "base/reasons.h"
 #include "coordination/queue/blame.h"
 #include "coordination/queue/queue_call.h"
 #include "coordination/queue/queue_calls.h"

@@ -8,7 +8,6 @@
 #include <fmt/format.h>
 
 #include "base/key_layout.h"
-#include "base/reasons.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/schedule/firing.h"

@@ -4,7 +4,6 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "coordination/common/claim_record.h"
 #include "keyspace/common/errors.h"
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/retired_sessions.h"

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/reasons.h"
 #include "coordination/common/recipe.h"
 
 namespace conclave::coordination {

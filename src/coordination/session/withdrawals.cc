@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "base/reasons.h"
-
 namespace conclave::coordination {
 namespace {
 

@@ -14,7 +14,6 @@
 #include <string_view>
 
 #include "base/bytes.h"
-#include "base/reasons.h"
 #include "base/types.h"
 #include "coordination/common/refusal.h"
 #include "keyspace/interface.h"

@@ -1,7 +1,6 @@
 // The refusals that the operations and the operators' calls of queues share.
 #pragma once
 
-#include "base/reasons.h"
 #include "coordination/common/refusal.h"
 
 namespace conclave::coordination {
