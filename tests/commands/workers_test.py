@@ -152,7 +152,7 @@ class Exits(Workers):
         worker = self.start("pool", "serve", "kept", "--ttl", "4s", "--", "sh", "-c", "echo on; exec sleep 600")
         worker.wait_for("on\n")
         worker.process.kill()
-        wait_until("the item is kept", lambda: "--rejoin" in self.conclave("pool", "status", "kept", code=None))
+        wait_until("the item is kept", lambda: "reserved for" in self.conclave("pool", "status", "kept", code=None))
         self.conclave("pool", "status", "kept", code=FALSE)
 
     def test_as_the_first_process_of_a_container(self):
