@@ -35,7 +35,7 @@ conclave_library(conclave_sim_node
     coordination/queue_worker.cc coordination/session_clients.cc coordination/session_link.cc coordination/session_operator.cc
     namespaces/limits_check.cc namespaces/recount.cc namespaces/suite.cc namespaces/teams.cc node/lock_check.cc node/lock_clients.cc
     coordination/session_owner.cc node/lease_lateness.cc node/node_check.cc node/node_cluster.cc node/node_server.cc
-    node/service_host.cc node/upkeep_suite.cc spares/check.cc spares/suite.cc quorum/suite.cc
+    node/service_host.cc node/upkeep_suite.cc spares/check.cc spares/operator.cc spares/suite.cc quorum/suite.cc
   DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto
   BATCHED)
 

@@ -39,7 +39,8 @@ void AccessClients::start() {
   if (cluster_.has_own_clients()) access_check_.expect_other_writers();
   access_check_.on_rules_changed([this] { calls_.after({}, [this] { probe_lagging_servers(); }); });
   schedule_repeatedly(milliseconds(55), &AccessClients::run_operator_action);
-  schedule_repeatedly(seconds(10), &AccessClients::transfer);
+  // A new leader starts the leases' timers again, which a run without faults does not allow for.
+  if (!cluster_.check().is_fault_free()) schedule_repeatedly(seconds(10), &AccessClients::transfer);
   schedule_repeatedly(milliseconds(100), &AccessClients::renew_token);
   schedule_repeatedly(milliseconds(7), &AccessClients::send_key_request);
   schedule_repeatedly(milliseconds(150), &AccessClients::grant_lease);

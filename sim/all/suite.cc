@@ -3,6 +3,7 @@
 #include <string>
 #include <utility>
 
+#include "node/common/features.h"
 #include "sim/access/access_suite.h"
 #include "sim/all/meetings.h"
 #include "sim/coordination/layers_suite.h"
@@ -16,7 +17,7 @@
 namespace conclave::sim {
 namespace {
 
-// The checks of permits and swaps must know of every fault, so their suites inject the faults themselves.
+// The suites `spares` and `quorum` inject faults of their own, beside which they can check more.
 enum class FaultSource : uint8_t { kNone, kNemesis, kSpares, kQuorum };
 
 class Mixture {
@@ -33,8 +34,8 @@ class Mixture {
   FaultSource draw_fault_source() {
     const uint64_t percent = random_.below(100);
     if (percent < 10) return FaultSource::kNone;
-    if (percent < 25) return FaultSource::kSpares;
-    return percent < 40 ? FaultSource::kQuorum : FaultSource::kNemesis;
+    if (percent < 20) return FaultSource::kSpares;
+    return percent < 35 ? FaultSource::kQuorum : FaultSource::kNemesis;
   }
 
   RunResult run_with(FaultSource faults, RunContext& context) {
@@ -42,15 +43,23 @@ class Mixture {
     if (faults == FaultSource::kSpares) return run_spares_scenario(context, add);
     if (faults == FaultSource::kQuorum) return run_quorum_scenario(context, add);
     const bool is_fault_free = faults == FaultSource::kNone;
-    const SwarmParameters parameters = is_fault_free ? fault_free_parameters(context.seed, 3)
-                                                     : draw_swarm_parameters(context.seed, SwarmLimits::everything());
+    const bool has_spares = !is_fault_free && takes("spares", 35);
+    SwarmLimits limits = SwarmLimits::everything();
+    if (has_spares) {
+      limits.nodes_min = 4;
+      limits.unbounded_damage_percent = 0;
+    }
+    SwarmParameters parameters =
+        is_fault_free ? fault_free_parameters(context.seed, 3) : draw_swarm_parameters(context.seed, limits);
     NodeKnobs knobs = is_fault_free ? NodeKnobs() : draw_node_knobs(parameters);
     if (is_fault_free) knobs.is_spare.assign(parameters.nodes, false);
     // The feature level rises only by a rolling upgrade, which is sure to end.
     knobs.upgrade_at_boot = 1;
     add(knobs);
-    return run_node_cluster(context, parameters, knobs,
-                            {.heals_all_nodes = true, .extra_liveness_time = kWorkloadLivenessTimeout});
+    if (has_spares) add_spares(parameters, knobs, random_);
+    return run_node_cluster(
+        context, parameters, knobs,
+        {.heals_all_nodes = true, .is_fault_free = is_fault_free, .extra_liveness_time = kWorkloadLivenessTimeout});
   }
 
   bool takes(const char* name, uint64_t percent) {
@@ -63,9 +72,12 @@ class Mixture {
     const bool is_fault_free = faults == FaultSource::kNone;
     if (takes("sessions", 75))
       add_session_clients(knobs, random_, static_cast<WorkloadFocus>(random_.below(5)), is_fault_free);
+    knobs.rolling_upgrade_after = {};
     if (faults != FaultSource::kNemesis) {
-      knobs.rolling_upgrade_after = {};
       knobs.fills_quota = false;
+    } else if (knobs.membership_per_thousand == 0 && takes("upgrade", 50)) {
+      knobs.rolling_upgrade_after = random_.between(std::chrono::seconds(5), Duration(std::chrono::seconds(15)));
+      if (random_.coin()) knobs.old_feature_level = node::kFeatureLevelMax - 1;
     }
     if (takes("schedules", 60)) add_schedules(knobs, is_fault_free);
     // The teams need access control to stay on, and the operator of the rules switches it off.

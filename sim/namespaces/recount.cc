@@ -8,11 +8,17 @@
 namespace conclave::sim {
 namespace {
 
-// Looks for the prefix anywhere in the key, so that a kind of record that the server forgets to count is noticed. This
-// works because the simulator's names are all different.
-bool mentions_prefix(std::string key, const std::string& prefix) {
+// Looks for the prefixes anywhere in the key, so that a kind of record that the server forgets to count is noticed.
+// This works because the simulator's names are all different.
+bool mentions_any(std::string key, const std::vector<std::string>& prefixes) {
   std::ranges::replace(key, '\0', '/');
-  return (key + '/').contains('/' + prefix);
+  key += '/';
+  for (size_t slash = key.find('/'); slash != std::string::npos; slash = key.find('/', slash + 1)) {
+    const std::string_view rest = std::string_view(key).substr(slash + 1);
+    if (std::ranges::any_of(prefixes, [rest](const std::string& prefix) { return rest.starts_with(prefix); }))
+      return true;
+  }
+  return false;
 }
 
 // No namespace of the simulator overlaps the side prefixes of another.
@@ -24,22 +30,20 @@ std::vector<std::string> prefixes_of(const keyspace::Namespace& space) {
 
 keyspace::Usage recount(const keyspace::Keyspace& keyspace, const keyspace::Namespace& space) {
   const std::vector<std::string> prefixes = prefixes_of(space);
-  const auto is_mentioned_in = [&prefixes](const std::string& key) {
-    return std::ranges::any_of(prefixes, [&key](const std::string& prefix) { return mentions_prefix(key, prefix); });
-  };
   keyspace::Usage usage;
   for (auto at = keyspace.store().tree().lower_bound(""); !at.is_end(); keyspace::KeyTree::advance(at)) {
     const keyspace::Key& entry = *keyspace::KeyTree::key_at(at);
+    if (entry.head->is_tombstone()) continue;
     const std::string key(entry.bytes());
     const auto begins_key = [&key](const std::string& prefix) { return key.starts_with(prefix); };
     const bool belongs =
-        key.starts_with("/.conclave/") ? is_mentioned_in(key) : std::ranges::any_of(prefixes, begins_key);
-    if (belongs && !entry.head->is_tombstone()) usage.add(keyspace::Usage::of_key(key, entry.head->value().size()));
+        key.starts_with("/.conclave/") ? mentions_any(key, prefixes) : std::ranges::any_of(prefixes, begins_key);
+    if (belongs) usage.add(keyspace::Usage::of_key(key, entry.head->value().size()));
   }
   for (const auto& [key, record] : keyspace.tables().records()) {
     // The timer of a lock delay is named after a lease, and belongs to no namespace.
     if (key.starts_with("namespace/") || key.starts_with("auth/") || key.starts_with("timer/lock/")) continue;
-    if (key.starts_with(keyspace::owner_record_prefix(space.id)) || is_mentioned_in(key))
+    if (key.starts_with(keyspace::owner_record_prefix(space.id)) || mentions_any(key, prefixes))
       usage.add(keyspace::Usage::of_record(key, record.value.size()));
   }
   return usage;

@@ -73,6 +73,7 @@ class NodeCheck {
     if (violation_.empty() && !has_silent_loss_) violation_ = std::move(what);
   }
   [[nodiscard]] bool has_silent_loss() const { return has_silent_loss_; }
+  [[nodiscard]] bool is_fault_free() const { return options_.is_fault_free; }
 
   // The persistent Raft state that a server may have acknowledged.
   struct PersistentState {

@@ -78,6 +78,7 @@ class NodeCluster final : public Host {
   void on_start(size_t node) override;
   void on_stop(size_t node) override;
 
+  [[nodiscard]] const NodeKnobs& knobs() const { return knobs_; }
   [[nodiscard]] NodeCheck& check() { return check_; }
   // Chooses the machines to heal: a quorum of every configuration that may be in force, plus random others.
   // Administrative changes stop from here on.

@@ -78,8 +78,9 @@ struct NodeKnobs {
   uint64_t upgrade_at_boot =
       // From this boot on, a server supports all feature levels instead of only the first. This simulates an upgrade.
       1;
-  // A server that starts within this time supports only feature level 5. Then all servers are restarted in turn.
+  // A first member that starts within this time supports only `old_feature_level`. Then all are restarted in turn.
   Duration rolling_upgrade_after{};
+  uint64_t old_feature_level = kTimersLevel - 1;
   std::vector<std::string> zones;  // by machine, or empty
   std::vector<bool> is_spare;      // machines outside the first configuration
   std::vector<WorkloadFactory> workloads;

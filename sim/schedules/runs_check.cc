@@ -160,6 +160,7 @@ void RunsCheck::on_task(const std::string& task, bool is_put) {
 }
 
 void RunsCheck::check_failure(const Schedule& schedule, const std::string& task, v1::LastRun::State end) {
+  if (command_.feature_level < coordination::kRunsFeatureLevel) return;
   const coordination::RunTracking& tracking = schedule.progress.tracking;
   if (tracking.failed_in_a_row == 0 || (schedule.progress.last_task == key_of_run(task) && tracking.last_end != end))
     check_.report_violation(
@@ -172,6 +173,7 @@ int64_t RunsCheck::ms_after_deadline(const Schedule& schedule, const std::string
 }
 
 void RunsCheck::expect_record(const std::string& name, const std::string& what) {
+  if (command_.feature_level < coordination::kRunsFeatureLevel) return;
   records_.emplace(command_.index.value(), name + ": " + what);
 }
 

@@ -24,9 +24,13 @@ Membership target_of(const Membership& membership) {
 
 }  // namespace
 
-SparesCheck::SparesCheck(World& world, NodeCluster& cluster, const NodeKnobs& knobs, const Rules& rules,
-                         RunResult& result)
-    : world_(world), cluster_(cluster), knobs_(knobs), rules_(rules), result_(result), machines_(world.size()) {}
+SparesCheck::SparesCheck(World& world, NodeCluster& cluster, const Rules& rules, RunResult& result)
+    : world_(world),
+      cluster_(cluster),
+      knobs_(cluster.knobs()),
+      rules_(rules),
+      result_(result),
+      machines_(world.size()) {}
 
 bool SparesCheck::is_connected(size_t node) const {
   const size_t leader = cluster_.leader();
@@ -35,12 +39,29 @@ bool SparesCheck::is_connected(size_t node) const {
   return world_.network().connectivity().two_way_link_count(node) == world_.size();
 }
 
-void SparesCheck::poll() {
-  for (size_t node = 0; node < machines_.size(); ++node) {
-    MachineState& machine = machines_[node];
-    if (!is_connected(node)) note_trouble(node, world_.now());
-    if (world_.now() >= machine.troubled_until + kRecoveryTime) machine.last_healthy_at = world_.now();
+void SparesCheck::look_at(size_t node) {
+  MachineState& machine = machines_[node];
+  const Machine& real = world_.machine(node);
+  const Instant now = world_.now();
+  if (machine.incarnation != real.gate.incarnation()) {
+    machine.incarnation = real.gate.incarnation();
+    machine.started_at = now;
+    machine.down_since = machine.hangs_since = kNever;
+    machine.permit_until.reset();
   }
+  if (!world_.is_running(node)) machine.down_since = std::min(machine.down_since, now);
+  if (machine.hangs_until <= now) machine.hangs_since = kNever;
+  machine.hangs_until = real.disk.hung_until();
+  machine.hangs_since = machine.hangs_until > now ? std::min(machine.hangs_since, now) : kNever;
+  if (!leaders_membership_.contains(member_id_of(node))) machine.permit_until.reset();
+
+  if (!rules_.knows_every_fault) return;
+  if (!is_connected(node)) note_trouble(node, now);
+  if (now >= machine.troubled_until + kRecoveryTime) machine.last_healthy_at = now;
+}
+
+void SparesCheck::poll() {
+  for (size_t node = 0; node < machines_.size(); ++node) look_at(node);
   for (size_t node = 0; node < machines_.size(); ++node) {
     if (cluster_.service(node) == nullptr) continue;
     const raft::Raft& raft = cluster_.server(node)->replica()->raft();
@@ -49,7 +70,7 @@ void SparesCheck::poll() {
       leaders_membership_ = raft.membership();
       membership_changed_at_ = world_.now();
     }
-    check_new_entries(raft);
+    if (has_fixed_members()) check_new_entries(raft);
   }
 }
 
@@ -88,14 +109,17 @@ void SparesCheck::check_change(const Membership& joint) {
 void SparesCheck::check_member(const Member& member) {
   const size_t node = machine_of(member.id);
   MachineState& machine = machines_[node];
-  const Duration troubled_for = world_.now() - machine.last_healthy_at + kSilenceSlack;
+  const Duration troubled_for =
+      rules_.knows_every_fault ? world_.now() - machine.last_healthy_at + kSilenceSlack : Duration::max();
   const auto refuse = [&](std::string_view what) {
     cluster_.check().report_violation(fmt::format("server {} {}", SimNetwork::id_of(node), what));
   };
   if (member.old_role == MemberRole::kVoter && member.role != MemberRole::kVoter) {
     ++result_.counts["voters replaced"];
     if (troubled_for < rules_.replace_after) refuse("was replaced, although it was healthy a moment ago");
-    if (machine.permit_until && world_.now() < *machine.permit_until) refuse("was replaced during its planned stop");
+    if (machine.permit_until && world_.now() < *machine.permit_until &&
+        !world_.parameters().enabled[FaultKind::kDriftBeyondBound])
+      refuse("was replaced during its planned stop");
     if (machine.permit_until) ++result_.counts["voters replaced with an overdue permit"];
     machine.permit_until.reset();
     machine.was_replaced = true;
@@ -115,38 +139,27 @@ void SparesCheck::note_trouble(size_t node, Instant until) {
   machines_[node].troubled_until = std::max(machines_[node].troubled_until, until);
 }
 
-void SparesCheck::note_permit(size_t node, Instant asked_at, Duration duration) {
+void SparesCheck::note_permit(size_t node, Instant asked_at) {
   poll();
   ++result_.counts["permits granted"];
   // A permit ends with any start or with a removal, and the answer may be older than that.
-  if (std::max(machines_[node].failed_at, machines_[node].started_at) >= asked_at || membership_changed_at_ >= asked_at)
-    return;
+  if (machines_[node].started_at >= asked_at || membership_changed_at_ >= asked_at) return;
   if (leaders_membership_.is_joint()) return;
-  machines_[node].permit_until = asked_at + duration;
+  // The leader's clock may run fast.
+  machines_[node].permit_until = asked_at + rules_.planned_stop * 98 / 100;
   const Member* const asker = leaders_membership_.find(member_id_of(node));
   if (asker == nullptr || asker->role != MemberRole::kVoter) return;
   const auto left = static_cast<size_t>(std::ranges::count_if(leaders_membership_.members(), [&](const Member& member) {
     const MachineState& machine = machines_[machine_of(member.id)];
     return member.role == MemberRole::kVoter && !machine.permit_until &&
-           machine.down_since > asked_at - kAnswerDelayMax;
+           machine.down_since > asked_at - kAnswerDelayMax && machine.hangs_since > asked_at;
   }));
-  if (left <= rules_.voters / 2) {
+  const auto voters =
+      static_cast<size_t>(std::ranges::count(leaders_membership_.members(), MemberRole::kVoter, &Member::role));
+  if (left <= voters / 2) {
     cluster_.check().report_violation(
-        fmt::format("server {} may stop, which leaves {} of {} voters", SimNetwork::id_of(node), left, rules_.voters));
+        fmt::format("server {} may stop, which leaves {} of {} voters", SimNetwork::id_of(node), left, voters));
   }
-}
-
-void SparesCheck::note_stop(size_t node, bool is_planned) {
-  MachineState& machine = machines_[node];
-  machine.down_since = std::min(machine.down_since, world_.now());
-  if (!is_planned) machine.failed_at = world_.now();
-}
-
-void SparesCheck::note_start(size_t node) {
-  MachineState& machine = machines_[node];
-  machine.down_since = kNever;
-  machine.started_at = world_.now();
-  machine.permit_until.reset();
 }
 
 }  // namespace conclave::sim

@@ -11,4 +11,7 @@ void add_spares_suite();
 // `change` may be null.
 [[nodiscard]] RunResult run_spares_scenario(RunContext& context, const ChangeKnobs& change);
 
+// Adds spares and reboots with permits to a run of the nemesis, which needs four machines or more.
+void add_spares(SwarmParameters& parameters, NodeKnobs& knobs, Random& random);
+
 }  // namespace conclave::sim
