@@ -226,7 +226,7 @@ simulation(workers.twice workers --seeds 1-2 --twice)
 simulation(vectors.twice vectors --seeds 1-2 --seconds 10 --twice)
 
 # The seeds that once found a bug.
-foreach(suite raft node layers timeline)
+foreach(suite raft node layers timeline all)
   add_test(NAME simulate.${suite}.corpus COMMAND nice -n 19
     ${CMAKE_CURRENT_SOURCE_DIR}/corpus_test.sh $<TARGET_FILE:simulate> ${suite} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${suite}.txt)
   set_tests_properties(simulate.${suite}.corpus PROPERTIES TIMEOUT 1800 COST 50)
