@@ -54,6 +54,8 @@ class Reasons(unittest.TestCase):
         self.expect_failure("clock.cc:1: add the reason TIME_TRAVEL", CHECK)
         self.append(reasons.TABLE, ROW)
         self.expect_failure("is out of date", GENERATOR, "--check")
+        self.expect_failure("clock.cc:1: use the constant of TIME_TRAVEL", CHECK)
+        self.replace("src/coordination/clock.cc", '"TIME_TRAVEL"', "reason::kTimeTravel")
         for command in [GENERATOR], [GENERATOR, "--check"], [CHECK]:
             self.assertEqual(self.run_tool(*command), (0, ""))
 
