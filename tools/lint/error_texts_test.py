@@ -58,8 +58,8 @@ class ErrorTexts(unittest.TestCase):
 
     def test_other_code_passes(self):
         self.expect("", {
-            CPP: ['if (error.reason == reason::kNoPool || error.message.empty()) print(error.message);', 'if (url.starts_with("https://")) {}',
-                  '// error.message.contains("large")'],
+            CPP: ['if (error.reason == reason::kNoPool || error.message.empty()) print(error.message);',
+                  'if (url.starts_with("https://")) {}', '// error.message.contains("large")'],
             PYTHON: ['if "result" not in line: raise Rejected("NO_POOL", f"no: {error.message}")', '"""a "b c" in d"""'],
             GO: ['if response.Message == "" && strings.Contains(name, "/") {}'],
             JAVA: ['if (error.getMessage() == null || name.contains("/")) {}'],
