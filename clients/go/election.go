@@ -35,7 +35,8 @@ type Leader struct {
 // before anyone else can lead, and when an operator asks for a hand-over.
 //
 // If lead returns nil or the error of its ended context, the client resigns and campaigns again. Elect returns any other
-// error of lead, a refusal of the cluster, the error of ctx, or nil after [Client.Close].
+// error of lead, a refusal of the cluster, the error of ctx, or nil after [Client.Close]. [Client.Drain] does not end it.
+// If lead panics, the client resigns and the panic goes on in the caller.
 func (c *Client) Elect(ctx context.Context, name string, lead func(context.Context, *Held) error, options ElectOptions) error {
 	for {
 		term, err := c.campaign(ctx, ctx, name, options)

@@ -73,7 +73,8 @@ type ItemDescription struct {
 }
 
 // CreatePool declares a pool, and reports whether it is new. It fails with POOL_DIFFERS if the pool has other settings.
-// It also creates the missing ones of a number of shards: 16 shards are the items 00 to 15.
+// It also creates the missing ones of a number of shards: 16 shards are the items 00 to 15. It fails with POOL_DIFFERS
+// too if the pool has shards whose names have another number of digits.
 func (c *Client) CreatePool(ctx context.Context, pool string, shards int, settings PoolSettings) (isNew bool, err error) {
 	fields, err := settings.fields()
 	if err := firstError(err, checkRange("the number of shards", shards, 0, limits.ShardsMax)); err != nil {
@@ -81,18 +82,49 @@ func (c *Client) CreatePool(ctx context.Context, pool string, shards int, settin
 	}
 	var answer struct{ Existed bool }
 	err = c.ask(ctx, "pool/create", idempotent, wire.Fields{"name": pool, "settings": fields}, &answer)
+	digits := len(strconv.Itoa(shards - 1))
 	for first := 0; first < shards && err == nil; first += shardsPerTxn {
 		var keys []string
 		for shard := first; shard < min(first+shardsPerTxn, shards); shard++ {
-			keys = append(keys, fmt.Sprintf("%s/%0*d", pool, len(strconv.Itoa(shards-1)), shard))
+			keys = append(keys, fmt.Sprintf("%s/%0*d", pool, digits, shard))
 		}
-		err = c.createMissing(ctx, keys)
+		if first == 0 {
+			err = c.createFirstShard(ctx, pool, digits)
+		}
+		if err == nil {
+			err = c.createMissing(ctx, keys)
+		}
 		if failure := asError(err); failure != nil && errors.Is(err, ErrNotApplied) {
 			failure.Kind = ErrUnknown
 			failure.Message = "the pool exists, but shards are missing until it is created again: " + failure.Message
 		}
 	}
 	return err == nil && !answer.Existed, err
+}
+
+// createFirstShard fixes the length of all names, because shards 0 and 00 would be two items with two owners.
+func (c *Client) createFirstShard(ctx context.Context, pool string, digits int) error {
+	var txn Txn
+	for length := 1; length <= len(strconv.Itoa(limits.ShardsMax-1)); length++ {
+		key := fmt.Sprintf("%s/%0*d", pool, length, 0)
+		txn.Get, txn.When = append(txn.Get, key), append(txn.When, Absent(key))
+	}
+	own := txn.Get[digits-1]
+	for {
+		found, err := c.Txn(ctx, Txn{Get: txn.Get})
+		if err != nil || found.Read[digits-1] != nil {
+			return err
+		}
+		for i, other := range found.Read {
+			if other != nil {
+				return newError(ErrRejected, "POOL_DIFFERS",
+					"the pool has the shard %s, and that many shards would add %s beside it", txn.Get[i], own)
+			}
+		}
+		if _, err := c.Txn(ctx, Txn{When: txn.When, Put: map[string][]byte{own: nil}}); err != nil {
+			return err
+		}
+	}
 }
 
 // createMissing allows for another client that creates the same keys.

@@ -115,6 +115,14 @@ func TestSchedulesEnqueueOncePerPeriod(t *testing.T) {
 	}
 }
 
+func TestANumberOfShardsWithOtherDigitsIsRefused(t *testing.T) {
+	client, pool := connect(t), nameOf(t)
+	must(client.CreatePool(ctx, pool, 8, conclave.PoolSettings{}))
+	must(client.CreatePool(ctx, pool, 10, conclave.PoolSettings{}))
+	fails(t, errorOf(client.CreatePool(ctx, pool, 16, conclave.PoolSettings{})), "POOL_DIFFERS", conclave.ErrRejected)
+	eventually(t, "ten items", func() bool { return len(collect(client.PoolItems(ctx, pool, false))) == 10 })
+}
+
 func TestAdministrationOfPools(t *testing.T) {
 	client, pool := connect(t), nameOf(t)
 	equal(t, must(client.CreatePool(ctx, pool, 1001, conclave.PoolSettings{Delay: conclave.Ptr(time.Second)})), true)

@@ -184,6 +184,17 @@ def test_mistakes_are_named(site, client):
     assert site.sessions() == []
 
 
+def test_a_number_of_shards_with_other_digits_is_refused(client):
+    client.create_pool("p", shards=8)
+    client.create_pool("p", shards=10)
+    with raises(conclave.Rejected, "POOL_DIFFERS", match="p/0, .* p/00 "):
+        client.create_pool("p", shards=16)
+    assert client.get("p/9") and not client.get("p/00") and not client.get("p/15")
+    # An earlier release may have left both.
+    client.put("p/00", "")
+    assert not client.create_pool("p", shards=16) and client.get("p/15")
+
+
 def test_pools_are_administered(client):
     assert client.create_pool("p", shards=101, rejoin=5) and not client.create_pool("p", shards=101, rejoin=5)
     client.update_pool("p", delay=0.5)

@@ -165,6 +165,30 @@ Error with_missing_shards(Error error) {
   return error;
 }
 
+// Shards 0 and 00 would be two items with two owners, so the first shard fixes the length of all names.
+std::expected<void, Error> create_first_shard(Client& client, const std::string& pool, size_t digits) {
+  Transaction look;
+  Transaction make;
+  for (size_t length = 1; length <= fmt::formatted_size("{}", limits::kShardsMax - 1); ++length) {
+    look.reads.push_back(pool + '/' + std::string(length, '0'));
+    make.when.push_back({.key = look.reads.back(), .create_revision = 0});
+  }
+  const std::string& own = look.reads[digits - 1];
+  make.puts.push_back({.key = own});
+  while (true) {
+    const auto seen = client.kv().commit(look);
+    if (!seen) return std::unexpected(with_missing_shards(seen.error()));
+    if (seen->read[digits - 1]) return {};
+    for (size_t i = 0; i < look.reads.size(); ++i) {
+      if (!seen->read[i]) continue;
+      return std::unexpected(Error{
+          ErrorKind::kRejected, reason::kPoolDiffers,
+          fmt::format("the pool has the shard {}, and that many shards would add {} beside it", look.reads[i], own)});
+    }
+    if (const auto made = client.kv().commit(make); !made) return std::unexpected(with_missing_shards(made.error()));
+  }
+}
+
 std::expected<std::vector<PoolItemStanding>, Error> list_items(Io& io, v1::ListItems request) {
   std::vector<PoolItemStanding> out;
   const auto history = std::make_shared<History>();
@@ -206,6 +230,9 @@ std::expected<bool, Error> Client::create_pool(const std::string& pool, const Po
   const auto created = call_unary(*io_, rpc::pools::kCreate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!created) return std::unexpected(created.error());
   const size_t digits = fmt::formatted_size("{}", std::max(options.shards, 1U) - 1);
+  if (options.shards > 0) {
+    if (const auto first = create_first_shard(*this, pool, digits); !first) return std::unexpected(first.error());
+  }
   for (uint32_t first = 0; first < options.shards;) {
     const uint32_t last = std::min(first + kShardsPerTransaction, options.shards);
     Transaction look;

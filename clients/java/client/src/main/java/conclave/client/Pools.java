@@ -109,12 +109,18 @@ public final class Pools {
     return create(pool, 0, Settings.none());
   }
 
-  /** Declares a pool, and returns whether it is new. 16 shards are the items 00 to 15, and those that are missing are created. */
+  /**
+   * Declares a pool, and returns whether it is new. 16 shards are the items 00 to 15, and those that are missing are created. It is
+   * rejected with POOL_DIFFERS if the pool has other settings, or shards whose names have another number of digits.
+   */
   public boolean create(String pool, int shards, Settings settings) {
     int digits = Integer.toString(Checks.count("shards", shards, 0, Limits.SHARDS_MAX) - 1).length();
     Message created = calls.callIdempotent("pool/create", Message.of("name", Checks.name(pool), "settings", settings.fields));
     for (int first = 0; first < shards; first += SHARDS_PER_TRANSACTION) {
       try {
+        if (first == 0) {
+          createFirstShard(pool, digits);
+        }
         createMissing(IntStream.range(first, Math.min(first + SHARDS_PER_TRANSACTION, shards)).mapToObj(Integer::toString)
             .map(shard -> pool + "/" + "0".repeat(digits - shard.length()) + shard).toList());
       } catch (NotAppliedException error) {
@@ -123,6 +129,30 @@ public final class Pools {
       }
     }
     return !created.flag("existed");
+  }
+
+  /** Shards 0 and 00 would be two items with two owners, so the first shard fixes the length of all names. */
+  private void createFirstShard(String pool, int digits) {
+    List<String> keys = IntStream.rangeClosed(1, Integer.toString(Limits.SHARDS_MAX - 1).length())
+        .mapToObj(length -> pool + "/" + "0".repeat(length)).toList();
+    String own = keys.get(digits - 1);
+    while (true) {
+      Txn read = new Txn(calls.engine());
+      keys.forEach(read::get);
+      List<Optional<KeyValue>> found = read.commit().read();
+      if (found.get(digits - 1).isPresent()) {
+        return;
+      }
+      Txn write = new Txn(calls.engine());
+      for (int i = 0; i < keys.size(); i++) {
+        if (found.get(i).isPresent()) {
+          throw new RejectedException(
+              "POOL_DIFFERS", "the pool has the shard " + keys.get(i) + ", and that many shards would add " + own + " beside it");
+        }
+        write.ifAbsent(keys.get(i));
+      }
+      write.put(own, "").commit();
+    }
   }
 
   private void createMissing(List<String> keys) {

@@ -149,6 +149,14 @@ class WorkersTest {
   }
 
   @Test
+  void aNumberOfShardsWithOtherDigitsIsRefused(ConclaveClient client) {
+    client.pools().create("grown", 8, Pools.Settings.none());
+    client.pools().create("grown", 10, Pools.Settings.none());
+    assertFails(RejectedException.class, "POOL_DIFFERS", () -> client.pools().create("grown", 16, Pools.Settings.none()));
+    assertTrue(client.get("grown/9").isPresent() && client.get("grown/00").isEmpty() && client.get("grown/15").isEmpty());
+  }
+
+  @Test
   void aDrainTellsAllItemsToStopBeforeAnyHasEnded(ConclaveClient client) throws Exception {
     int count = 4000;
     client.pools().create("many", count, Pools.Settings.none());
