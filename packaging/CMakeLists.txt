@@ -26,12 +26,15 @@ install(DIRECTORY ${deploy}/kubernetes ${deploy}/proxies DESTINATION ${CMAKE_INS
 # In the repository, the chart's alerts are a symbolic link.
 install(DIRECTORY ${deploy}/helm DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave COMPONENT server PATTERN alerts.yml EXCLUDE)
 install(FILES ${deploy}/alerts.yml DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave/helm COMPONENT server)
-# The alerts link to the manual, and the manual to the examples.
+# The alerts link to the manual, and the manual to the examples and the other files here.
 install(DIRECTORY ${PROJECT_SOURCE_DIR}/docs ${PROJECT_SOURCE_DIR}/examples DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server
   PATTERN __pycache__ EXCLUDE)
-install(FILES ${PROJECT_SOURCE_DIR}/clients/go/example_test.go DESTINATION ${CMAKE_INSTALL_DOCDIR}/clients/go COMPONENT server)
-install(FILES ${PROJECT_SOURCE_DIR}/README.md ${PROJECT_SOURCE_DIR}/CHANGELOG.md
-  DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server)
+install(DIRECTORY ${PROJECT_SOURCE_DIR}/proto DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server FILES_MATCHING PATTERN *.proto)
+foreach(file README.md CHANGELOG.md SECURITY.md clients/conformance/README.md clients/go/example_test.go deploy/proxies/haproxy.cfg
+    deploy/proxies/nginx.conf src/client/include/conclave/kv.h)
+  cmake_path(GET file PARENT_PATH folder)
+  install(FILES ${PROJECT_SOURCE_DIR}/${file} DESTINATION ${CMAKE_INSTALL_DOCDIR}/${folder} COMPONENT server)
+endforeach()
 
 # Sanitizers need shared libraries.
 if(NOT CONCLAVE_SANITIZE)

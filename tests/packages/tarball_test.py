@@ -44,6 +44,13 @@ class Contents(packaged.Case):
                      "share/doc/conclave/examples/fencing/postgresql.sql", "share/doc/conclave/clients/go/example_test.go"):
             self.assertGreater((tree / path).stat().st_size, 0, path)
 
+    def test_the_manual_has_what_it_links_to(self):
+        # The internals are for those who have the repository.
+        pages = [page for page in (self.unpack_tarball() / "share/doc/conclave/docs").rglob("*.md") if page.parent.name != "internals"]
+        links = [(page, target) for page in pages for target in re.findall(r"\]\(([^)#:\s]+)[)#]", page.read_text())]
+        self.assertGreater(len(links), 100)
+        self.assertEqual([(page.name, target) for page, target in links if not (page.parent / target).exists()], [])
+
     def test_each_library_has_its_licence(self):
         listed = (self.unpack_tarball() / "share/doc/conclave/licences/README").read_text()
         sources = set(run("dpkg-query", "--show", "--showformat=${source:Package}\n", *re.findall(r"(\S+)=\d", listed)).split())
