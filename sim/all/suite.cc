@@ -57,6 +57,11 @@ class Mixture {
     knobs.upgrade_at_boot = 1;
     add(knobs);
     if (has_spares) add_spares(parameters, knobs, random_);
+    // At the nemesis's usual rate, a disk would seldom hang just when a script asks for a permit.
+    if (has_spares && takes("hangs", 50)) {
+      parameters.enabled[FaultKind::kHungDisk] = true;
+      parameters.nemesis.faults_per_thousand[FaultKind::kHungDisk] = 400;
+    }
     return run_node_cluster(
         context, parameters, knobs,
         {.heals_all_nodes = true, .is_fault_free = is_fault_free, .extra_liveness_time = kWorkloadLivenessTimeout});
@@ -70,18 +75,18 @@ class Mixture {
 
   void add_workloads(FaultSource faults, NodeKnobs& knobs) {
     const bool is_fault_free = faults == FaultSource::kNone;
+    const bool has_nemesis = faults == FaultSource::kNemesis;
     if (takes("sessions", 75))
       add_session_clients(knobs, random_, static_cast<WorkloadFocus>(random_.below(5)), is_fault_free);
     knobs.rolling_upgrade_after = {};
-    if (faults != FaultSource::kNemesis) {
-      knobs.fills_quota = false;
-    } else if (knobs.membership_per_thousand == 0 && takes("upgrade", 50)) {
+    knobs.fills_quota = has_nemesis && knobs.queues > 0 && takes("quota", 75);
+    if (has_nemesis && knobs.membership_per_thousand == 0 && takes("upgrade", 50)) {
       knobs.rolling_upgrade_after = random_.between(std::chrono::seconds(5), Duration(std::chrono::seconds(15)));
       if (random_.coin()) knobs.old_feature_level = node::kFeatureLevelMax - 1;
     }
     if (takes("schedules", 60)) add_schedules(knobs, is_fault_free);
-    // The teams need access control to stay on, and the operator of the rules switches it off.
-    if (takes("teams", 40)) {
+    // The teams need room, and they need access control to stay on, which the operator of the rules switches off.
+    if (!knobs.fills_quota && takes("teams", 40)) {
       add_teams(knobs, is_fault_free);
     } else if (takes("access", 50)) {
       add_access_clients(knobs);
