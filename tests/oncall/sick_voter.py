@@ -9,11 +9,18 @@ from harness.wait import wait_until
 
 
 class BesideASickVoter(Operator):
+    def leaders_refusal_to_stop(self, taken, asked):
+        """Every try must be refused. Until the followers of a new cluster report each other, the command does not ask the leader."""
+        def refusal():
+            said = self.conclave("member", "may-stop", taken.name, "--wait", "0", at=asked, code=NOT_ACQUIRED)
+            return "does not hear" not in said and said
+        return wait_until("the servers hear each other", refusal)
+
     def expect_the_others_to_be_needed(self, sick, cause):
         first, second = (server for server in self.servers if server is not sick)
         new = f"n4={HOST}:{cluster.free_ports(1)[0]}"
         for taken, asked in (first, second), (second, first):
-            self.assertIn(cause, self.conclave("member", "may-stop", taken.name, "--wait", "0", at=asked, code=NOT_ACQUIRED))
+            self.assertIn(cause, self.leaders_refusal_to_stop(taken, asked))
             self.assertIn(cause, self.conclave("member", "rm", taken.name, at=asked, code=FALSE))
             self.assertIn(cause, self.conclave("member", "replace", taken.name, new, at=asked, code=FALSE))
         member = next(each["id"] for each in self.status(first, code=None)["servers"] if each["name"] == second.name)

@@ -42,6 +42,14 @@ void StatusExchange::on_frame(Instant now, NodeId from, ByteView frame) {
   record_contact(now, from);
 }
 
+void StatusExchange::record_contact(Instant now, NodeId from) {
+  const auto [contact, is_first] = last_contact_at_.try_emplace(from, now);
+  // The last report called this peer unheard, which holds up `member may-stop`. The next poll corrects it.
+  if (is_first ? known_since_.contains(from) : now - contact->second > kPeerSilenceTimeout)
+    last_broadcast_at_ = Instant::min();
+  contact->second = now;
+}
+
 void StatusExchange::poll(Instant now, std::span<const net::PeerLinkState> links) {
   if (last_broadcast_at_ == Instant::min() || now - last_broadcast_at_ >= kConditionInterval) {
     last_broadcast_at_ = now;

@@ -42,7 +42,7 @@ class StatusExchange {
   void on_link_up(NodeId peer) { send_condition(peer); }
   void on_frame(Instant now, NodeId from, ByteView frame);
   // Records that a frame of any type has arrived from the peer.
-  void record_contact(Instant now, NodeId from) { last_contact_at_[from] = now; }
+  void record_contact(Instant now, NodeId from);
   // Called periodically to broadcast this server's health, time out pending requests and forget removed peers.
   void poll(Instant now, std::span<const net::PeerLinkState> links);
 

@@ -73,6 +73,22 @@ TEST(StatusExchangeTest, BroadcastsEverySecond) {
   EXPECT_EQ(pair.a.condition_of(kB), nullptr) << "not a member any more";
 }
 
+TEST(StatusExchangeTest, ReportsEarlyThatItHearsAPeerAgain) {
+  TwoServers pair;
+  const auto reports_after_contact = [&pair] {
+    pair.poll_a();
+    pair.sent_frames.clear();
+    pair.a.record_contact(pair.now, kB);
+    pair.poll_a();
+    return !pair.sent_frames.empty();
+  };
+  EXPECT_TRUE(reports_after_contact()) << "the first contact";
+  pair.now += kPeerSilenceTimeout;
+  EXPECT_FALSE(reports_after_contact());
+  pair.now += kPeerSilenceTimeout + milliseconds(1);
+  EXPECT_TRUE(reports_after_contact());
+}
+
 TEST(StatusExchangeTest, FetchesTheLeadersView) {
   TwoServers pair;
   std::string seen_by;
