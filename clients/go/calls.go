@@ -97,9 +97,9 @@ func (c *caller) call(ctx context.Context, path string, kind effect, request, an
 	}
 	switch {
 	case ctx.Err() != nil && doubt != nil:
-		return interruption(ctx, ErrUnknown)
+		return interruption(ctx, ErrUnknown).during(c.failover.Failures())
 	case ctx.Err() != nil:
-		return interruption(ctx, ErrNotApplied)
+		return interruption(ctx, ErrNotApplied).during(c.failover.Failures())
 	case doubt != nil:
 		return doubt
 	}

@@ -2,6 +2,7 @@ package conclave_test
 
 import (
 	"cmp"
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -61,6 +62,23 @@ func TestTLSWithAClientCertificate(t *testing.T) {
 		fails(t, err, "NO_SERVER", conclave.ErrNotApplied)
 		return err == nil || strings.Contains(err.Error(), "certificate")
 	})
+
+	config.Timeout = time.Minute
+	patient := connectWith(t, config)
+	for name, call := range map[string]func(context.Context) error{
+		"Put":     func(ctx context.Context) error { return errorOf(patient.Put(ctx, "k", nil)) },
+		"Lock":    func(ctx context.Context) error { return errorOf(patient.Lock(ctx, "a")) },
+		"Join":    func(ctx context.Context) error { return errorOf(patient.Join(ctx, "g", "m", nil)) },
+		"Enqueue": func(ctx context.Context) error { return errorOf(patient.Enqueue(ctx, "q", conclave.NewTask{})) },
+	} {
+		eventually(t, name+" names the certificate at its caller's deadline", func() bool {
+			brief, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+			defer cancel()
+			err := call(brief)
+			fails(t, err, "TIMED_OUT", conclave.ErrNotApplied, context.DeadlineExceeded)
+			return err == nil || strings.Contains(err.Error(), "certificate")
+		})
+	}
 }
 
 func TestTransactions(t *testing.T) {

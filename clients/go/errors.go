@@ -71,6 +71,14 @@ func interruption(ctx context.Context, kind error) *Error {
 	return err
 }
 
+// during adds what has kept an interrupted call from succeeding, because a context's error names no cause.
+func (e *Error) during(failures string) *Error {
+	if failures != "" {
+		e.Message += ", after these failures: " + failures
+	}
+	return e
+}
+
 // firstError returns the first of several checks that has failed.
 func firstError(errs ...error) error {
 	for _, err := range errs {

@@ -93,7 +93,7 @@ func (g *Grant) WaitSafe(ctx context.Context) error {
 	if err := g.Err(); err != nil || isSafe {
 		return err
 	}
-	return interruption(ctx, ErrNotApplied)
+	return interruption(ctx, ErrNotApplied).during(g.session.failover.Failures())
 }
 
 func (g *Grant) String() string { return fmt.Sprintf("%s (token %d)", g.name, g.token) }

@@ -122,7 +122,7 @@ func (m *Membership) join(ctx context.Context, deadline clock.Instant, ifFree bo
 		ended, ok := receive(ctx, result, clock.Never)
 		if !ok {
 			s.withdraw(claim)
-			break
+			return interruption(ctx, ErrNotApplied).during(s.failuresOf(claim))
 		}
 		err := s.errorOf(ended)
 		if err == nil {

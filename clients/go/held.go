@@ -103,7 +103,7 @@ func (c *Client) win(ctx context.Context, contest contest) (held *Held, err erro
 func (s *session) awaitGrant(ctx context.Context, contest contest, claim *core.Operation, result <-chan core.Ended) (held *Held, err error) {
 	ended, ok := receive(ctx, result, clock.Never)
 	if !ok {
-		return nil, interruption(ctx, ErrNotApplied)
+		return nil, interruption(ctx, ErrNotApplied).during(s.failuresOf(claim))
 	}
 	if err := s.errorOf(ended); err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func (s *session) awaitGrant(ctx context.Context, contest contest, claim *core.O
 		return held != nil || err != nil
 	})
 	if !isSettled {
-		return nil, interruption(confirming, ErrNotApplied)
+		return nil, interruption(confirming, ErrNotApplied).during(s.failover.Failures())
 	}
 	return held, err
 }

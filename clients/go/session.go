@@ -106,7 +106,7 @@ func (s *session) perform(ctx context.Context, kind string, body any) (wire.Answ
 		case isSettled:
 		case ctx.Err() != nil:
 			s.drop(op)
-			return wire.Answer{}, interruption(ctx, ErrUnknown)
+			return wire.Answer{}, interruption(ctx, ErrUnknown).during(s.failuresOf(op))
 		case refusal == "" || clock.Now() >= giveUpAt:
 			s.drop(op)
 			_, trouble := s.failover.Trouble()
@@ -114,9 +114,19 @@ func (s *session) perform(ctx context.Context, kind string, body any) (wire.Answ
 		}
 	}
 	if ended.Outcome == core.NotApplied && ctx.Err() != nil {
-		return wire.Answer{}, interruption(ctx, ErrNotApplied)
+		return wire.Answer{}, interruption(ctx, ErrNotApplied).during(s.failuresOf(op))
 	}
 	return ended.Answer, s.errorOf(ended)
+}
+
+// failuresOf says why an operation has not ended yet. It is empty if nothing has failed.
+func (s *session) failuresOf(op *core.Operation) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if op.RefusalReason != "" && !op.WasQueued {
+		return op.RefusalMessage
+	}
+	return s.failover.Failures()
 }
 
 func (s *session) drop(op *core.Operation) {

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -155,6 +156,14 @@ func (f *Failover) OnGivenUp(server *Server, askedAt time.Time) {
 	}
 }
 
+// Failures says why servers have failed since the last success. It is empty if none has.
+func (f *Failover) Failures() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	_, causes := f.listCauses()
+	return causes
+}
+
 // Trouble explains the current outage.
 func (f *Failover) Trouble() (reason, message string) {
 	f.mu.Lock()
@@ -163,6 +172,11 @@ func (f *Failover) Trouble() (reason, message string) {
 }
 
 func (f *Failover) trouble() (reason, message string) {
+	reason, causes := f.listCauses()
+	return reason, "no server is available: " + cmp.Or(causes, f.server.Endpoint+": no answer in time")
+}
+
+func (f *Failover) listCauses() (reason, list string) {
 	reason = "NO_SERVER"
 	var causes []string
 	for _, endpoint := range slices.Sorted(maps.Keys(f.causes)) {
@@ -172,8 +186,5 @@ func (f *Failover) trouble() (reason, message string) {
 			reason = refusal.Reason
 		}
 	}
-	if causes == nil {
-		causes = []string{f.server.Endpoint + ": no answer in time"}
-	}
-	return reason, "no server is available: " + strings.Join(causes, "; ")
+	return reason, strings.Join(causes, "; ")
 }
