@@ -1,5 +1,7 @@
 #include "diagnosis/descriptions.h"
 
+#include <algorithm>
+
 #include <fmt/format.h>
 
 #include "text/plural.h"
@@ -49,17 +51,17 @@ std::string describe_unserved(v1::Unserved why) {
   }
 }
 
-std::string describe_item(const std::string& worker, const std::string& next, v1::Unserved why, bool is_late) {
-  std::string state = worker.empty() ? describe_unserved(why) : "owned";
-  if (!next.empty()) state = next == "-" ? "recalled" : "moving to " + next;
-  return is_late ? state + ", for more than a minute" : state;
+std::string describe_item(const v1::PoolItem& item) {
+  std::string state = item.worker().empty() ? describe_unserved(item.why()) : "owned";
+  if (!item.next().empty()) state = item.next() == "-" ? "recalled" : "moving to " + item.next();
+  return item.late() ? state + ", for more than a minute" : state;
 }
 
-const char* describe_worker(WorkerState state, const char* otherwise) {
-  if (state.has_left) return "left";
-  if (state.is_set_aside) return "set aside";
-  if (state.lacks_permission) return "no permission";
-  return state.is_drained ? "drained" : otherwise;
+const char* describe_worker(const v1::PoolDescription& pool, const v1::WorkerDescription& worker) {
+  if (worker.has_left()) return "left";
+  if (std::ranges::count(pool.set_aside(), worker.session(), &v1::WorkerTrouble::session) > 0) return "set aside";
+  if (worker.lacks_permission()) return "no permission";
+  return worker.is_drained() ? "drained" : "serving";
 }
 
 }  // namespace conclave::diagnosis

@@ -13,17 +13,9 @@ namespace conclave::diagnosis {
 [[nodiscard]] std::string describe_claim_client(const v1::LockClaim& claim);
 // Explains in a few words why a pool item has no owner.
 [[nodiscard]] std::string describe_unserved(v1::Unserved why);
-// The arguments are as in v1::PoolItem.
-[[nodiscard]] std::string describe_item(const std::string& worker, const std::string& next, v1::Unserved why,
-                                        bool is_late);
-struct WorkerState {
-  bool has_left = false;
-  bool is_set_aside = false;
-  bool lacks_permission = false;
-  bool is_drained = false;
-};
-// Says why a pool's worker gets no items, or returns `otherwise`.
-[[nodiscard]] const char* describe_worker(WorkerState state, const char* otherwise);
+[[nodiscard]] std::string describe_item(const v1::PoolItem& item);
+// Says why a pool's worker gets no items, or that it is serving.
+[[nodiscard]] const char* describe_worker(const v1::PoolDescription& pool, const v1::WorkerDescription& worker);
 // The meaning of NO_WORKERS in a pool that has workers.
 inline constexpr const char* kWorkersLackPermission = "no worker has the permission to serve the pool";
 [[nodiscard]] std::string describe_workers_without_permission(const std::string& queue, int64_t workers);

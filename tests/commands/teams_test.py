@@ -38,6 +38,7 @@ class Teams(shell.Shell):
         self.start("pool", "serve", "a/p", *ANN, "--", "sh", "-c", "echo began; exec sleep 600").wait_for("began")
         self.conclave("user", "revoke", "ann", "a")
         wait_until("it is explained", lambda: "no worker has the permission" in self.conclave("pool", "status", "a/p", code=None))
+        self.assertIn("no worker has the permission", self.conclave("pools", "a/p"))
         self.assertIn("no worker has the permission", self.conclave("doctor", code=FALSE))
 
     def test_a_waiter_whose_permission_is_revoked_does_not_get_the_lock(self):

@@ -14,6 +14,7 @@
 #include "diagnosis/descriptions.h"
 #include "etcd/rpc.pb.h"
 #include "text/plural.h"
+#include "text/short_duration.h"
 
 namespace conclave::cli {
 namespace {
@@ -219,6 +220,12 @@ Outcome<Listing> query_group(Endpoints& cluster, const std::string& name, const 
   return listing;
 }
 
+// For a field whose released name in JSON is not the manual's word.
+Field headed(const char* heading, Field field) {
+  field.heading = heading;
+  return field;
+}
+
 Row pool_row(const v1::PoolDescription& pool) {
   int64_t unowned = 0;
   std::vector<std::string> reasons;
@@ -227,16 +234,37 @@ Row pool_row(const v1::PoolDescription& pool) {
     reasons.push_back(diagnosis::describe_unserved(count.why()));
   }
   if (pool.settings().ends()) reasons.emplace_back("the pool is being deleted");
-  return {text_field("name", pool.name()), number_field("size", pool.items()),
-          number_field("moving", pool.asked_back()), number_field("unowned", unowned),
+  return {text_field("name", pool.name()), headed("ITEMS", number_field("size", pool.items())),
+          headed("RECALLED", number_field("moving", pool.asked_back())),
+          headed("UNASSIGNED", number_field("unowned", unowned)),
           text_field("why", fmt::format("{}", fmt::join(reasons, "; ")))};
 }
 
-Row item_row(const v1::PoolItem& item) {
-  const std::string state = diagnosis::describe_item(item.worker(), item.next(), item.why(), item.late());
-  return {text_field("item", item.item()), text_field("worker", item.worker()),
-          token_field(item.token()),       age_field(item.age_ms(), item.age_at_least()),
-          text_field("state", state),      only_in_json(number_field("weight", std::max<uint32_t>(item.weight(), 1)))};
+Row item_row(const v1::PoolItem& item, bool has_workers) {
+  Field state = text_field("state", diagnosis::describe_item(item));
+  if (item.worker().empty() && item.why() == v1::NO_WORKERS && has_workers)
+    state.text = diagnosis::kWorkersLackPermission;
+  if (item.for_ms() > 0) state.text += fmt::format(", for {} more", format_short_duration(item.for_ms()));
+  return {text_field("item", item.item()),
+          text_field("worker", item.worker()),
+          token_field(item.token()),
+          age_field(item.age_ms(), item.age_at_least()),
+          std::move(state),
+          only_in_json(number_field("weight", std::max<uint32_t>(item.weight(), 1)))};
+}
+
+Row worker_row(const v1::PoolDescription& pool, const v1::WorkerDescription& worker, const RemainingTtls& times) {
+  Field load = number_field("load", worker.load());
+  load.is_in_table = pool.weighted_items() > 0;
+  return {text_field("worker", worker.name()),
+          number_field("items", worker.items()),
+          std::move(load),
+          headed("RECALLED", number_field("moving", worker.asked_back())),
+          number_field("capacity", worker.capacity()),
+          number_field("weight", worker.weight()),
+          times.field(worker.session()),
+          id_field("session", worker.session()),
+          text_field("state", diagnosis::describe_worker(pool, worker))};
 }
 
 void remark_on_workers(const v1::PoolDescription& pool, Listing& listing) {
@@ -244,38 +272,6 @@ void remark_on_workers(const v1::PoolDescription& pool, Listing& listing) {
     listing.remarks.push_back(describe_trouble(diagnosis::Trouble::kFailsItems, pool.name(), worker));
   for (const v1::WorkerTrouble& worker : pool.late())
     listing.remarks.push_back(describe_trouble(diagnosis::Trouble::kKeepsItems, pool.name(), worker));
-}
-
-Outcome<Listing> query_pool(Endpoints& cluster, const std::string& name, const Query& query) {
-  v1::DescribePool describe;
-  describe.set_name(name);
-  ASSIGN_OR_RETURN(const auto pool, cluster.read(rpc::pools::kDescribe, describe));
-  v1::ListItems request;
-  request.set_pool(name);
-  ASSIGN_OR_RETURN(const auto items, read_pages(cluster, rpc::pools::kItems, request, query, &v1::ItemList::items,
-                                                [](v1::ListItems& next, const auto&, const v1::PoolItem& item) {
-                                                  next.set_after(item.item());
-                                                  return true;
-                                                }));
-  std::vector<int64_t> leases;
-  for (const v1::WorkerDescription& worker : pool.workers()) leases.push_back(worker.session());
-  const RemainingTtls times(cluster, std::move(leases));
-  Section workers{.name = "workers"};
-  for (const v1::WorkerDescription& worker : pool.workers()) {
-    const diagnosis::WorkerState state{
-        .has_left = worker.has_left(),
-        .is_set_aside = std::ranges::count(pool.set_aside(), worker.session(), &v1::WorkerTrouble::session) > 0,
-        .lacks_permission = worker.lacks_permission(),
-        .is_drained = worker.is_drained()};
-    workers.rows.push_back({text_field("worker", worker.name()), number_field("items", worker.items()),
-                            number_field("capacity", worker.capacity()), number_field("weight", worker.weight()),
-                            times.field(worker.session()), id_field("session", worker.session()),
-                            text_field("state", diagnosis::describe_worker(state, "serving")),
-                            only_in_json(number_field("load", worker.load()))});
-  }
-  Listing listing{.summary = pool_row(pool), .sections = {std::move(workers), section_of("items", items, item_row)}};
-  remark_on_workers(pool, listing);
-  return listing;
 }
 
 Row queue_row(const v1::QueueDescription& queue) {
@@ -513,8 +509,37 @@ Outcome<Listing> query_groups(Endpoints& cluster, const Query& query) {
   return filtered_listing_of(cluster, section_of("groups", groups, to_row), query);
 }
 
+Outcome<PoolListing> query_pool(Endpoints& cluster, const std::string& name, const Query& query) {
+  v1::DescribePool describe;
+  describe.set_name(name);
+  ASSIGN_OR_RETURN(const auto pool, cluster.read(rpc::pools::kDescribe, describe));
+  v1::ListItems request;
+  request.set_pool(name);
+  request.set_unsettled(query.only_unsettled);
+  ASSIGN_OR_RETURN(const auto items, read_pages(cluster, rpc::pools::kItems, request, query, &v1::ItemList::items,
+                                                [](v1::ListItems& next, const auto&, const v1::PoolItem& item) {
+                                                  next.set_after(item.item());
+                                                  return true;
+                                                }));
+  std::vector<int64_t> leases;
+  for (const v1::WorkerDescription& worker : pool.workers()) leases.push_back(worker.session());
+  const RemainingTtls times(cluster, std::move(leases));
+  Section workers{.name = "workers"};
+  for (const v1::WorkerDescription& worker : pool.workers()) workers.rows.push_back(worker_row(pool, worker, times));
+  const bool has_workers = !std::ranges::all_of(pool.workers(), &v1::WorkerDescription::has_left);
+  const auto to_row = [has_workers](const v1::PoolItem& item) { return item_row(item, has_workers); };
+  Listing listing{.summary = pool_row(pool), .sections = {std::move(workers), section_of("items", items, to_row)}};
+  remark_on_workers(pool, listing);
+  return PoolListing{.pool = pool,
+                     .listing = std::move(listing),
+                     .is_served = std::ranges::count(items.entries, "", &v1::PoolItem::worker) == 0};
+}
+
 Outcome<Listing> query_pools(Endpoints& cluster, const Query& query) {
-  if (query.name) return query_pool(cluster, strip_trailing_slashes(*query.name), query);
+  if (query.name) {
+    ASSIGN_OR_RETURN(PoolListing one, query_pool(cluster, strip_trailing_slashes(*query.name), query));
+    return std::move(one.listing);
+  }
   ASSIGN_OR_RETURN(const auto pools, list_pools(cluster, query));
   Listing listing = filtered_listing_of(cluster, section_of("pools", pools, pool_row), query);
   for (const v1::PoolDescription& pool : pools.entries) remark_on_workers(pool, listing);

@@ -18,6 +18,7 @@ struct Query {
   std::string prefix{};
   int64_t limit = 10'000;       // the maximum number of rows; zero means no limit
   bool only_contended = false;  // list only locks that have waiters
+  bool only_unsettled = false;  // list only the items of a pool that are unassigned or recalled
   std::string user{};           // list only the sessions of this user
 };
 
@@ -28,6 +29,13 @@ struct Query {
 [[nodiscard]] Outcome<Listing> query_queues(Endpoints& cluster, const Query& query);
 [[nodiscard]] Outcome<Listing> query_sessions(Endpoints& cluster, const Query& query);
 [[nodiscard]] Outcome<Listing> query_members(Endpoints& cluster, const Query& query);
+
+struct PoolListing {
+  v1::PoolDescription pool;
+  Listing listing;
+  bool is_served = false;  // every listed item has a worker
+};
+[[nodiscard]] Outcome<PoolListing> query_pool(Endpoints& cluster, const std::string& name, const Query& query);
 
 template <class Entry>
 struct ListResult {

@@ -8,6 +8,7 @@
 #include <fmt/format.h>
 
 #include "base/reasons.h"
+#include "cli/calls/with_client.h"
 #include "conclave/reasons.h"
 
 namespace conclave::cli {
@@ -266,6 +267,8 @@ Failure Endpoints::explain_status(const Answer& answer) const {
             "raise the quota with `conclave setting quota`."};
   }
   if (client::is_access_refusal(answer.status)) return access_failure(client::reason_of(answer.status), text);
+  if (reason == reason::kNoPool || reason == reason::kNoQueue)
+    return client_failure({.kind = client::ErrorKind::kRejected, .reason = reason, .message = text});
   if (reason == reason::kTlsNotSpoken) {
     return {kUnavailable, text, "That port speaks plain HTTP: leave out https://, --cacert and --cert."};
   }

@@ -132,6 +132,10 @@ void declare(const Command& command, const ListCommand& list_command,
 
 }  // namespace
 
+Outcome<> print_whole_list(std::string_view command, const ConnectionFlags& common) {
+  return run(*std::ranges::find(kListCommands, command, &ListCommand::name), {.common = common, .query = {.limit = 0}});
+}
+
 void add_list_commands(const Command& top) {
   const auto arguments = std::make_shared<ListCommandArguments>();
   for (const ListCommand& list_command : kListCommands) {

@@ -4,6 +4,7 @@
 
 #include <memory>
 #include <string>
+#include <string_view>
 
 #include "cli/calls/cluster_queries.h"
 #include "cli/framework/command_line.h"
@@ -16,6 +17,9 @@ struct ListCommandArguments {
   std::string output = "table";
   bool watches = false;
 };
+
+// Prints the table of a list command, such as "pools", without a limit on its rows.
+[[nodiscard]] Outcome<> print_whole_list(std::string_view command, const ConnectionFlags& common);
 
 // Adds `conclave locks break|ask`, `conclave sessions kill` and `conclave elections transfer`.
 void add_operator_commands(const Command& top, const std::shared_ptr<ListCommandArguments>& noun);

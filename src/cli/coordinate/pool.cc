@@ -13,6 +13,7 @@
 #include "base/bytes.h"
 #include "cli/calls/cluster_queries.h"
 #include "cli/calls/with_client.h"
+#include "cli/coordinate/list_commands.h"
 #include "cli/coordinate/pool_serve.h"
 #include "cli/coordinate/worker_troubles.h"
 #include "cli/framework/commands.h"
@@ -22,7 +23,6 @@
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "client/core/limits.h"
-#include "diagnosis/descriptions.h"
 #include "text/durations.h"
 #include "text/plural.h"
 #include "text/quoting.h"
@@ -181,20 +181,15 @@ Outcome<> run_retry(const Arguments& arguments) {
   return {};
 }
 
-// Says why a worker gets no items. It is empty if the worker does.
-std::string note_on(const client::PoolDescription& pool, const client::PoolWorker& worker) {
-  return diagnosis::describe_worker(
-      {.has_left = worker.has_left,
-       .is_set_aside = std::ranges::count(pool.set_aside, worker.session, &client::WorkerTrouble::session) > 0,
-       .lacks_permission = worker.lacks_permission,
-       .is_drained = worker.is_drained},
-      "");
+bool takes_items(const client::PoolDescription& pool, const client::PoolWorker& worker) {
+  return !worker.has_left && !worker.lacks_permission && !worker.is_drained &&
+         std::ranges::count(pool.set_aside, worker.session, &client::WorkerTrouble::session) == 0;
 }
 
 void warn_if_room_is_short(const client::PoolDescription& pool, const std::string& drained) {
   int64_t room = 0;
   for (const client::PoolWorker& worker : pool.workers) {
-    if (worker.name != drained && note_on(pool, worker).empty()) room += worker.capacity;
+    if (worker.name != drained && takes_items(pool, worker)) room += worker.capacity;
   }
   if (room < pool.items) {
     print_progress(fmt::format("warning: the healthy workers that remain have room for {} of {}; --undo ends the drain",
@@ -259,86 +254,46 @@ Json item_json(const client::PoolItemStanding& item) {
                        {"weight", json_number(item.weight)}});
 }
 
-int64_t count_unserved(const client::PoolDescription& pool) {
-  int64_t items = 0;
-  for (const auto& [reason, count] : pool.unserved) items += count;
-  return items;
-}
-
-const char* note_on(const client::PoolDescription& pool) {
-  if (pool.ends) return "being deleted";
-  if (!pool.set_aside.empty()) return "workers are set aside";
-  return pool.late.empty() ? "" : "workers do not give items back";
-}
-
-Outcome<> list(const Arguments& arguments, client::Client& client) {
-  ASSIGN_OR_RETURN(const auto pools, outcome_of(client.list_pools()));
-  tell_if_names_are_hidden(arguments.common);
-  if (arguments.json) {
+// This JSON has other names than that of `conclave pools`, and both are released.
+Outcome<> print_status_as_json(const Arguments& arguments) {
+  ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
+  if (arguments.pool.empty()) {
+    ASSIGN_OR_RETURN(const auto pools, outcome_of(client.list_pools()));
+    tell_if_names_are_hidden(arguments.common);
     print_json(json_array(pools, pool_json));
     return {};
   }
-  Table table({"POOL", ">ITEMS", ">UNASSIGNED", ">RECALLED", ""});
-  for (const client::PoolDescription& pool : pools) {
-    table.add({pool.name, fmt::format("{}", pool.items), fmt::format("{}", count_unserved(pool)),
-               fmt::format("{}", pool.asked_back), note_on(pool)});
-  }
-  fmt::print("{}", table.text());
-  return {};
+  ASSIGN_OR_RETURN(const auto pool, outcome_of(client.describe_pool(arguments.pool)));
+  ASSIGN_OR_RETURN(const auto items, outcome_of(client.pool_items(arguments.pool, true)));
+  print_json(Json::object({{"pool", pool_json(pool)}, {"unsettled", json_array(items, item_json)}}));
+  return exit_with(std::ranges::count(items, "", &client::PoolItemStanding::worker) == 0 ? kOk : kNegativeResult);
 }
 
-void print_workers(const client::PoolDescription& pool) {
-  if (pool.workers.empty()) return;
-  const bool has_weights = pool.weighted_items > 0;
-  Table table = has_weights ? Table({"WORKER", ">ITEMS", ">LOAD", ">RECALLED", ">CAPACITY", ">WEIGHT", ""})
-                            : Table({"WORKER", ">ITEMS", ">RECALLED", ">CAPACITY", ">WEIGHT", ""});
-  for (const client::PoolWorker& worker : pool.workers) {
-    std::vector<std::string> row{worker.name,
-                                 fmt::format("{}", worker.items),
-                                 fmt::format("{}", worker.asked_back),
-                                 worker.has_left ? "-" : fmt::format("{}", worker.capacity),
-                                 fmt::format("{}", worker.weight),
-                                 note_on(pool, worker)};
-    if (has_weights) row.insert(row.begin() + 2, fmt::format("{}", worker.load));
-    table.add(std::move(row));
-  }
-  fmt::print("\n{}", table.text());
+void print_pool_summary(const v1::PoolDescription& pool) {
+  int64_t unassigned = 0;
+  for (const v1::UnservedCount& count : pool.unserved()) unassigned += count.items();
+  fmt::print("{}, {} unassigned, {} recalled{}\n", format_count(pool.items(), "item"), unassigned, pool.asked_back(),
+             pool.settings().ends() ? "; the pool is being deleted" : "");
+  const std::chrono::milliseconds delay(pool.settings().delay_ms());
+  const std::chrono::milliseconds rejoin(pool.settings().rejoin_ms());
+  if (delay.count() > 0 || rejoin.count() > 0)
+    fmt::print("settings: delay {}, rejoin {}\n", format_duration_flag(delay), format_duration_flag(rejoin));
+  if (pool.moves_per_minute() > 0) fmt::print("pace: {} per minute\n", format_count(pool.moves_per_minute(), "move"));
 }
 
 // Exits with 1 if some items have no worker.
 Outcome<> run_status(const Arguments& arguments) {
-  ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
-  if (arguments.pool.empty()) return list(arguments, client);
-  ASSIGN_OR_RETURN(const auto pool, outcome_of(client.describe_pool(arguments.pool)));
-  ASSIGN_OR_RETURN(const auto items, outcome_of(client.pool_items(arguments.pool, true)));
-  const bool is_served =
-      std::ranges::none_of(items, [](const client::PoolItemStanding& item) { return item.worker.empty(); });
-  if (arguments.json) {
-    print_json(Json::object({{"pool", pool_json(pool)}, {"unsettled", json_array(items, item_json)}}));
-    return exit_with(is_served ? kOk : kNegativeResult);
+  if (arguments.json) return print_status_as_json(arguments);
+  if (arguments.pool.empty()) return print_whole_list("pools", arguments.common);
+  if (!is_utf8(arguments.pool)) return failed(kUsage, "names must be valid UTF-8");
+  ASSIGN_OR_RETURN(Endpoints cluster, open_endpoints(arguments.common));
+  ASSIGN_OR_RETURN(const PoolListing found, query_pool(cluster, arguments.pool, {.limit = 0, .only_unsettled = true}));
+  print_pool_summary(found.pool);
+  for (const std::string& remark : found.listing.remarks) fmt::print("{}\n", escape_controls(remark));
+  for (const Section& section : found.listing.sections) {
+    if (!section.rows.empty()) fmt::print("\n{}", as_table(section));
   }
-  fmt::print("{}, {} unassigned, {} recalled{}\n", format_count(pool.items, "item"), count_unserved(pool),
-             pool.asked_back, pool.ends ? "; the pool is being deleted" : "");
-  if (pool.delay.count() > 0 || pool.rejoin.count() > 0) {
-    fmt::print("settings: delay {}, rejoin {}\n", format_duration_flag(pool.delay), format_duration_flag(pool.rejoin));
-  }
-  if (pool.moves_per_minute > 0) fmt::print("pace: {} per minute\n", format_count(pool.moves_per_minute, "move"));
-  print_troubles(diagnosis::Trouble::kFailsItems, pool.name, pool.set_aside);
-  print_troubles(diagnosis::Trouble::kKeepsItems, pool.name, pool.late);
-  print_workers(pool);
-  if (items.empty()) return {};
-  const bool is_staffed = !std::ranges::all_of(pool.workers, &client::PoolWorker::has_left);
-  Table table({"ITEM", "WORKER", "WHY"});
-  for (const client::PoolItemStanding& item : items) {
-    v1::Unserved reason{};
-    v1::Unserved_Parse(item.reason, &reason);
-    std::string why = diagnosis::describe_item(item.worker, item.next, reason, item.is_late);
-    if (reason == v1::NO_WORKERS && is_staffed) why = diagnosis::kWorkersLackPermission;
-    if (item.left.count() > 0) why += fmt::format(", for {} more", describe(item.left));
-    table.add({item.name, item.worker.empty() ? "-" : item.worker, why});
-  }
-  fmt::print("\n{}", table.text());
-  return exit_with(is_served ? kOk : kNegativeResult);
+  return exit_with(found.is_served ? kOk : kNegativeResult);
 }
 
 void add_serve(const Command& pool, std::vector<std::string> after_dashes) {

@@ -6,6 +6,7 @@
 
 #include "base/key_layout.h"
 #include "cli/calls/cluster_queries.h"
+#include "cli/coordinate/list_commands.h"
 #include "cli/coordinate/queue_verbs.h"
 #include "cli/coordinate/worker_troubles.h"
 #include "cli/framework/durations.h"
@@ -71,26 +72,11 @@ Json queue_json(const client::QueueDescription& queue) {
   return fields;
 }
 
-const char* note_on(const client::QueueDescription& queue) {
-  if (is_paused(queue)) return "paused";
-  if (!queue.set_aside.empty()) return "workers are set aside";
-  return queue.workers_without_permission > 0 ? "workers lack permission" : "";
-}
-
 Outcome<> list(const Arguments& arguments, client::Client& client) {
+  if (!arguments.json) return print_whole_list("queues", arguments.common);
   ASSIGN_OR_RETURN(const auto queues, outcome_of(client.list_queues()));
   tell_if_names_are_hidden(arguments.common);
-  if (arguments.json) {
-    print_json(json_array(queues, queue_json));
-    return {};
-  }
-  Table table({"QUEUE", ">WAITING", ">RUNNING", ">LATER", ">DEAD", ">WORKERS", ">OLDEST", ""});
-  for (const client::QueueDescription& queue : queues) {
-    table.add({queue.name, fmt::format("{}", queue.waiting), fmt::format("{}", queue.running),
-               fmt::format("{}", queue.later), fmt::format("{}", queue.dead), fmt::format("{}", queue.workers),
-               queue.waiting == 0 ? "-" : describe(queue.oldest), note_on(queue)});
-  }
-  fmt::print("{}", table.text());
+  print_json(json_array(queues, queue_json));
   return {};
 }
 
