@@ -63,7 +63,12 @@ def main() -> None:
     logging.basicConfig(level=logging.INFO, format="%(message)s")
     signal.signal(signal.SIGTERM, lambda *_: client.drain(keep=60))
     signal.signal(signal.SIGINT, lambda *_: client.drain())
-    client.create_pool("meters")
+    try:
+        client.create_pool("meters")
+    except conclave.Rejected as error:
+        if error.reason != "POOL_DIFFERS":
+            raise
+        logging.info("keeping the operator's settings: %s", error)
     client.create_queue("readings")
     client.update_queue("readings", running_per_key_max=1, attempts=5)
     with concurrent.futures.ThreadPoolExecutor(4) as threads:

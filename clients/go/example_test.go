@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"os/signal"
+	"syscall"
 
 	"conclave.example/conclave"
 )
@@ -40,14 +42,54 @@ func ExampleClient_Elect() {
 	defer stop()
 	err = client.Elect(ctx, "scheduler", func(ctx context.Context, term *conclave.Held) error {
 		fmt.Println("leads", term.Name())
-		stop()
-		<-ctx.Done()
-		return nil
+		_, err := term.Put(ctx, "last-sweep", []byte("done"))
+		if errors.Is(err, conclave.ErrNotApplied) || errors.Is(err, conclave.ErrUnknown) {
+			return nil // In an outage, resign and campaign again. Returning the error would end Elect.
+		}
+		stop() // only to end this example
+		return err
 	}, conclave.ElectOptions{Value: []byte("10.0.0.7:80")})
 	fmt.Println(err)
 	// Output:
 	// leads scheduler
 	// context canceled
+}
+
+// A service that leads and has workers stops as a whole, on SIGTERM or when one of its parts fails.
+func ExampleClient_Drain() {
+	client, err := conclave.Connect(conclave.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	ctx := context.Background()
+	if _, err := client.CreatePool(ctx, "regions", 16, conclave.PoolSettings{}); err != nil { // once, in a step of the deployment
+		log.Fatal(err)
+	}
+	stopping, stop := signal.NotifyContext(ctx, syscall.SIGTERM)
+	defer stop()
+
+	lead := func(ctx context.Context, _ *conclave.Held) error {
+		fmt.Println("leading")
+		stop() // only to end this example
+		<-ctx.Done()
+		fmt.Println("resigning")
+		return nil
+	}
+	own := func(ctx context.Context, _ *conclave.Item) error { <-ctx.Done(); return nil }
+	write := func(_ context.Context, task *conclave.Task) error { log.Print("writing ", task.Name()); return nil }
+
+	leader, workers := make(chan error, 1), make(chan error, 2)
+	go func() { defer stop(); leader <- client.Elect(ctx, "planner", lead, conclave.ElectOptions{}) }()
+	go func() { defer stop(); workers <- client.Serve(ctx, "regions", own, conclave.ServeOptions{}) }()
+	go func() { defer stop(); workers <- client.Work(ctx, "reports", write, conclave.WorkOptions{}) }()
+
+	<-stopping.Done()
+	client.Drain()
+	fmt.Println(errors.Join(<-workers, <-workers, client.Close(), <-leader))
+	// Output:
+	// leading
+	// resigning
+	// <nil>
 }
 
 func ExampleClient_WatchGroup() {

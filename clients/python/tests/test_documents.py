@@ -1,19 +1,23 @@
 """Runs the programs of the documents as they are written, in plain text and with TLS and access control."""
+import asyncio
 import os
 import queue
 import re
 import subprocess
 import sys
+import threading
 import zipfile
 from types import SimpleNamespace
 
 import pytest
 from support import LIMIT, ROOT, background, eventually, python_blocks, run_python
 
+import conclave.aio
+
 pytestmark = pytest.mark.parametrize("site", ["plain", "secured"], indirect=True)
 
 # tests/manual runs the third, and test_testing.py the last.
-FIRST_PROGRAM, OVERVIEW, _, TASKS, KEYS, PREFIXES, ASYNCIO, _ = python_blocks("docs/clients/python.md")
+FIRST_PROGRAM, OVERVIEW, _, TASKS, KEYS, PREFIXES, ASYNCIO, IN_THREAD, _ = python_blocks("docs/clients/python.md")
 CONNECT, LOCK, ELECTION, GROUP, POOL, QUEUE = OVERVIEW.split("\n\n")
 
 
@@ -96,6 +100,50 @@ def test_the_complete_programs(site):
     assert run_python(f"{quiet}\n{TASKS}", {}) == "ENQUEUED\n['conclave.DoNotRetry: a negative amount']\n"
     assert re.fullmatch(r"reported with token \d+\n", run_python(ASYNCIO, {}))
     assert site.sessions() == []
+
+
+def test_a_cancelled_block_keeps_its_lock_until_its_thread_ends(site):
+    names, has_begun, may_end = {}, threading.Event(), threading.Event()
+    exec(IN_THREAD, names)
+
+    def work(held):
+        held.check()
+        has_begun.set()
+        may_end.wait(LIMIT)
+
+    async def hold():
+        async with conclave.aio.connect(ttl=30) as client, client.lock("l") as held:
+            await names["in_thread"](work, held)
+
+    async def cancel():
+        holder = asyncio.create_task(hold())
+        assert await asyncio.to_thread(has_begun.wait, LIMIT)
+        holder.cancel()
+        await asyncio.wait([holder], timeout=0.5)
+        assert len(site.claims("l")) == 1
+        may_end.set()
+        await asyncio.wait([holder], timeout=LIMIT)
+        assert holder.cancelled() and site.claims("l") == []
+
+    asyncio.run(cancel())
+
+
+@pytest.mark.parametrize("page", ["docs/use/elections.md", "docs/start/recipes.md"])
+def test_the_leaders_outlast_failed_writes(client, monkeypatch, page):
+    failures = [conclave.NotApplied("NO_SERVER", "an outage"), conclave.Unknown("UNKNOWN_OUTCOME", "a failover")]
+    written = threading.Event()
+
+    def put(*_, **__):
+        if failures:
+            raise failures.pop()
+        written.set()
+
+    monkeypatch.setattr(conclave, "connect", lambda: SimpleNamespace(elect=client.elect, get=lambda _: None, put=put))
+    running = background(exec, python_blocks(page)[0], {})
+    eventually(lambda: written.is_set() or running.done())
+    client.close()
+    running.result(LIMIT)
+    assert written.is_set()
 
 
 @pytest.fixture(scope="module")

@@ -336,7 +336,10 @@ def _queue_of(queue: Message) -> QueueDescription:
 
 
 async def create_queue(engine: Engine, queue: str, **settings: Unpack[QueueSettings]) -> bool:
-    """Declares a queue, and returns whether it is new. Raises Rejected (QUEUE_DIFFERS) if it exists with other settings."""
+    """Declares a queue, and returns whether it is new. help(conclave.QueueSettings) lists the settings.
+
+    Raises Rejected (QUEUE_DIFFERS) if both the queue and this call have settings, and they differ.
+    """
     return not (await _set(engine, "queue/create", {"name": checked_name(queue), "settings": _wire_settings(settings)})).get("existed")
 
 
