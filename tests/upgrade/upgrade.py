@@ -43,7 +43,9 @@ def build_of(commit):
     if archive.returncode != 0:
         sys.exit(f"upgrade: this clone has no commit {commit}: {archive.stderr.decode().strip()}")
     subprocess.run(["tar", "-x", "-C", str(source)], input=archive.stdout, check=True)
-    subprocess.run(["cmake", "-S", str(source), "-B", str(place / "release"), "-G", "Ninja", "-DCMAKE_BUILD_TYPE=Release"],
+    # Building takes most of these tests' time, and they do not measure the old servers' speed.
+    quickly = ["-DCMAKE_CXX_FLAGS=-Og -w", "-DCONCLAVE_PRECOMPILED=ON", "-DCONCLAVE_TESTS=OFF", "--no-warn-unused-cli"]
+    subprocess.run(["cmake", "-S", str(source), "-B", str(place / "release"), "-G", "Ninja", *quickly],
                    check=True, stdout=subprocess.DEVNULL)
     subprocess.run(["cmake", "--build", str(place / "release"), "--target", "conclave", "-j", str(os.cpu_count())], check=True,
                    stdout=subprocess.DEVNULL)
