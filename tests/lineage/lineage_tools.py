@@ -76,10 +76,11 @@ class Historian(Operator):
         return json.JSONDecoder().raw_decode(self.conclave("status", "-o", "json", at=at, code=None))[0]["cluster"] or {}
 
     def wait_whole(self, voters=3):
-        """Waits until that many members vote and replicate."""
+        """Waits until that many members vote and replicate, and the change that made them voters is complete."""
         def is_whole():
             view = self.view()
-            return view.get("voters") == voters and view.get("has_quorum") and not any(each.get("is_down") for each in view["servers"])
+            return (view.get("voters") == voters and view.get("has_quorum") and not any(each.get("is_down") for each in view["servers"])
+                    and view.get("failures_tolerated", 0) == (voters - 1) // 2)
         wait_until(f"{voters} members replicate", is_whole, 60, 0.1)
 
     def wait_finding(self, name, *words, at=None):

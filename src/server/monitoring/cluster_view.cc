@@ -62,6 +62,12 @@ class ViewBuilder {
       known.has_unfinished_import = keyspace.store().live_version(kImportMarkerKey) != nullptr;
     }
     diagnose(known, view_);
+    if (inputs_.replica != nullptr) {
+      const raft::Raft& raft = inputs_.replica->raft();
+      limit_failures_tolerated(raft.membership(), view_);
+      // Until a change is committed, the others may have to elect a leader without knowing of it.
+      if (view_.is_leaders_view()) limit_failures_tolerated(raft.membership_at(raft.commit()), view_);
+    }
     return std::move(view_);
   }
 

@@ -517,4 +517,22 @@ void diagnose(const DiagnosisInputs& inputs, v1::StatusResponse& view) {
   Diagnosis(inputs, view).run();
 }
 
+void limit_failures_tolerated(const Membership& membership, v1::StatusResponse& view) {
+  const auto limit_by = [&](MemberRole Member::* role, Incarnation Member::* incarnation) {
+    uint32_t voters = 0;
+    uint32_t alive = 0;
+    for (const Member& member : membership.members()) {
+      if (member.*role != MemberRole::kVoter) continue;
+      ++voters;
+      const auto server =
+          std::ranges::find(view.servers(), fmt::format("{:x}", member.id.value()), &v1::ServerStatus::id);
+      const bool has_lost_its_disk = member.*incarnation != membership.incarnation_of(member.id);
+      if (server != view.servers().end() && !server->is_down() && !has_lost_its_disk) ++alive;
+    }
+    view.set_failures_tolerated(std::min(view.failures_tolerated(), alive - std::min(alive, voters / 2 + 1)));
+  };
+  limit_by(&Member::role, &Member::incarnation);
+  if (membership.is_joint()) limit_by(&Member::old_role, &Member::old_incarnation);
+}
+
 }  // namespace conclave::server

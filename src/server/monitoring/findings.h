@@ -9,6 +9,7 @@
 #include <string>
 
 #include "api/admission/alarms.h"
+#include "base/membership.h"
 #include "conclave/v1/cluster.pb.h"
 #include "server/formation/advice.h"
 
@@ -51,5 +52,9 @@ struct DiagnosisInputs {
 
 // Computes the quorum summary and the findings of `view` from view.servers.
 void diagnose(const DiagnosisInputs& inputs, v1::StatusResponse& view);
+
+// Lowers the view's count of tolerated failures to what this configuration allows. A joint one needs a majority of
+// both its halves.
+void limit_failures_tolerated(const Membership& membership, v1::StatusResponse& view);
 
 }  // namespace conclave::server

@@ -284,5 +284,25 @@ TEST(FindingsTest, TheQuotaIsJudgedBeforeAWriteIsRefused) {
   EXPECT_EQ(findings(1000, 0), "");
 }
 
+TEST(FailuresTolerated, AChangeOfVotersNeedsTheOldMajorityToo) {
+  const auto tolerated = [](const Membership& membership) {
+    v1::StatusResponse view;
+    for (const char* const id : {"1", "2", "3", "4", "5"}) view.add_servers()->set_id(id);
+    view.mutable_servers(4)->set_is_down(true);
+    view.set_failures_tolerated(1);
+    limit_failures_tolerated(membership, view);
+    return view.failures_tolerated();
+  };
+  const auto voters = [](auto... ids) { return Membership::of_voters(std::vector{NodeId(ids)...}); };
+  const Membership three = voters(1U, 2U, 3U);
+  EXPECT_EQ(tolerated(three), 1U);
+  EXPECT_EQ(tolerated(voters(1U, 2U, 4U).joint_with_target(three)), 1U);
+  EXPECT_EQ(tolerated(voters(1U, 2U).joint_with_target(three)), 0U);
+  EXPECT_EQ(tolerated(voters(1U, 2U, 5U).joint_with_target(three)), 0U);
+  Membership readmitted = three;
+  readmitted.set({.id = NodeId(3), .role = MemberRole::kVoter, .incarnation = Incarnation(2)});
+  EXPECT_EQ(tolerated(three.joint_with_target(readmitted)), 0U);
+}
+
 }  // namespace
 }  // namespace conclave::server
