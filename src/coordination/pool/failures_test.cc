@@ -35,6 +35,24 @@ TEST_F(PoolFailuresTest, AFailedItemGoesToAnotherWorkerIfOneHasRoom) {
   EXPECT_EQ(turn(), "+a>w1") << "both have failed it, and this one longer ago";
 }
 
+TEST_F(PoolFailuresTest, AHandOverThatIsAppliedInOneTurnEndsTheRowOfFailures) {
+  make("a");
+  worker("w1", 1);
+  settle();
+  give_back("a");
+  settle();
+  owners.at("a").next = "w1";
+  refresh_item("a");
+  owners.at("a") = {.token = ++revision, .lease = 1, .worker = "w1"};
+  refresh_item("a");
+  for (int failures = 1; failures < 3; ++failures) {
+    give_back("a");
+    ASSERT_EQ(turn(), "+a>w1") << "after " << failures;
+  }
+  give_back("a");
+  EXPECT_EQ(why("a"), "HELD_BACK");
+}
+
 TEST_F(PoolFailuresTest, AProbeLeavesAHeavyItemAlone) {
   begin_with(12, 2);
   weigh("i0000", 100);

@@ -346,6 +346,11 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
                          .failed_on = std::move(history->second.failed_on)};
     }
     const bool is_same = before.token == owner->token;
+    // A follower can apply a return and the next grant in one turn. That return may have ended the row of failures.
+    if (!is_same && before.owner != nullptr && history != histories_.end()) {
+      history->second.early_owner_losses = 0;
+      history->second.failed_on.clear();
+    }
     item.owner = &worker_state_of(owner->lease, owner->worker);
     item.token = owner->token;
     if (!is_same) item.granted_at_seconds = cause == Cause::kLoadedAtRebuild ? 0 : seconds_of(now);
