@@ -118,9 +118,10 @@ def test_a_cancelled_block_keeps_its_lock_until_its_thread_ends(site):
     async def cancel():
         holder = asyncio.create_task(hold())
         assert await asyncio.to_thread(has_begun.wait, LIMIT)
-        holder.cancel()
-        await asyncio.wait([holder], timeout=0.5)
-        assert len(site.claims("l")) == 1
+        for _ in range(2):
+            holder.cancel()
+            await asyncio.wait([holder], timeout=0.3)
+            assert len(site.claims("l")) == 1
         may_end.set()
         await asyncio.wait([holder], timeout=LIMIT)
         assert holder.cancelled() and site.claims("l") == []

@@ -115,7 +115,8 @@ Outcome<> run_status(const Arguments& arguments, client::Client& client) {
   for (const client::TaskDescription& task : dead)
     table.add({task.name, task.values_hidden ? kHiddenValue : task.error});
   fmt::print("\n{}", table.text());
-  if (queue.dead > static_cast<int64_t>(dead.size())) fmt::print("and more\n");
+  if (queue.dead > static_cast<int64_t>(dead.size()))
+    fmt::print("and more, which are the keys below {}{}/\n", escape_controls(queue.name), kDeadSide);
   return exit_with(kNegativeResult);
 }
 
