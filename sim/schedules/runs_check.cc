@@ -115,6 +115,8 @@ void RunsCheck::on_start(const std::string& task) {
   const auto found = schedules_.find(name);
   if (found == schedules_.end()) return;
   Schedule& schedule = found->second;
+  // This attempt's end may be proposed before the level rises, and is then not counted even if it is applied later.
+  if (command_.feature_level < coordination::kRunsFeatureLevel) schedule.own_runs.erase(task);
   if (schedule.is_known_to_queues && !schedule.definition.allows_overlap && !beside.empty())
     check_.report_violation(fmt::format("{} has started while {} runs", task, beside));
   if (schedule.unstarted.erase(task) > 0 && is_fault_free_ && ms_after_deadline(schedule, task) > kDeadlineSlackMs)
