@@ -68,7 +68,7 @@ class Teams(shell.Shell):
         self.assertNotIn("partial", self.json("locks", "--prefix", "a/", *ANN))
         self.assertIn("Queues: 0 that your user may see", self.conclave("top", "--once", *ANN))
         for noun in ("pool", "queue"):
-            self.assertIn("only what your user may see", self.refusal(noun, "status", *ANN, code=0))
+            self.assertIn(f"there are no {noun}s that your user may see", self.refusal(noun, "status", *ANN, code=0))
 
     def test_a_queue_worker_without_permission_is_reported_as_that(self):
         self.enable()
