@@ -68,7 +68,7 @@ void Planner::end_ownership(Instant now, const Item& before) {
 void Planner::record_owner_loss(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause) {
   entry.second.next = before.next;
   const bool is_crash = cause == Cause::kExpired;
-  if (before.state == ItemState::kRecalling && !is_crash) {
+  if ((before.state == ItemState::kRecalling || before.was_recalled) && !is_crash) {
     histories_.erase(&entry);
     return;
   }

@@ -314,6 +314,10 @@ bool Planner::has_item(ByteView name, Revision created) const {
   return found != nullptr && found->second.created == created;
 }
 
+void Planner::on_recall(ByteView name) {
+  if (Entry* const found = items_.find(name)) found->second.was_recalled = true;
+}
+
 void Planner::set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
                        const std::optional<Loss>& recorded, uint32_t weight) {
   Entry* found = items_.find(name);
@@ -329,12 +333,14 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   Entry& entry = *found;
   Item& item = entry.second;
   const Item before = item;
+  const bool had_owner = before.owner != nullptr || before.was_recalled;
   const std::string owner_before = before.owner == nullptr ? std::string() : before.owner->name;
   const auto history = histories_.find(&entry);
   const Instant due_before = history == histories_.end() ? kNever : history->second.deadline;
   leave_state(entry);
   item.created = created;
   item.weight = weight;
+  item.was_recalled = false;
   item.next = nullptr;
   if (before.owner != nullptr && (!owner || owner->token != before.token)) end_ownership(now, before);
   unrecorded_losses_.erase(entry.first);
@@ -347,7 +353,7 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
     }
     const bool is_same = before.token == owner->token;
     // A follower can apply a return and the next grant in one turn. That return may have ended the row of failures.
-    if (!is_same && before.owner != nullptr && history != histories_.end()) {
+    if (!is_same && had_owner && history != histories_.end()) {
       history->second.early_owner_losses = 0;
       history->second.failed_on.clear();
     }
@@ -377,11 +383,11 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
     // A worker can get an item and expire within one turn of the event loop. The planner then never sees the item as
     // owned, but must still delay its reassignment.
     const bool is_for_restart = recorded && recorded->kept_for != Duration();
-    if (!is_for_restart && (before.token != Revision() || cause == Cause::kExpired))
+    if (!is_for_restart && (had_owner || cause == Cause::kExpired))
       record_owner_loss(now, entry, before, owner_before, cause);
     // A restart is no loss. It ends a row of losses as any other return does, if the item was asked for or has lasted.
-    if (is_for_restart && before.token != Revision() &&
-        (before.state == ItemState::kRecalling || !is_young(now, before.granted_at_seconds))) {
+    if (is_for_restart && had_owner &&
+        (before.state == ItemState::kRecalling || before.was_recalled || !is_young(now, before.granted_at_seconds))) {
       histories_[&entry].early_owner_losses = 0;
       histories_[&entry].failed_on.clear();
     }

@@ -108,6 +108,8 @@ class Planner {
   // A `created` revision of zero means that the item does not exist. `recorded` is the loss that the state has.
   void set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
                 const std::optional<Loss>& recorded = std::nullopt, uint32_t weight = 1);
+  // A busy server can apply a recall and the return before it reads the item. That must not look like a failure.
+  void on_recall(ByteView name);
   // Returns an item that was ignored because the pool was full, if there is room for it now. Pass it to set_item().
   [[nodiscard]] std::optional<std::string> take_ignored_item();
   // The workers that exist now are not to blame for what they lose soon after `at`.
@@ -195,6 +197,7 @@ class Planner {
     ItemState state = ItemState::kUntracked;
     bool is_unconfirmed = false;  // take_steps() set this state, and the keyspace has not confirmed it yet
     bool is_probe = false;        // it is meant for `next`, although that worker is set aside
+    bool was_recalled = false;    // since the last call of set_item()
   };
   using Entry = std::pair<const std::string, Item>;
   // The items of one state. Those of weight 1 are in no order, and take constant time.

@@ -14,7 +14,7 @@ using namespace std::chrono_literals;
 
 class PoolsTest : public testing::Test {
  protected:
-  PoolsTest() {
+  explicit PoolsTest(const CoordinatorOptions& options = {}) : backend_(options) {
     for (const int64_t session : {1, 2, 3}) stream_.open(session);
     backend_.coordinator().set_leading(Term(1));
     create("p");
@@ -482,6 +482,30 @@ TEST_F(PoolsTest, BeforeLevel9ADrainWritesNoNewRecord) {
   make("a");
   EXPECT_EQ(owner_of("a"), "none");
   EXPECT_EQ(backend_.record_keys().find("drain"), std::string::npos);
+}
+
+class BusyPoolsTest : public PoolsTest {
+ protected:
+  BusyPoolsTest() : PoolsTest({.pool_keys_per_turn = 2}) {}
+};
+
+TEST_F(BusyPoolsTest, ARecallAndItsReturnInOneTurnAreNoFailure) {
+  const std::vector<std::string> items = {"a", "b", "c", "d", "e", "f"};
+  for (const std::string& item : items) make(item);
+  (void)round_trip(serve_of(1, 1, "w1"));
+  backend_.coordinator().set_leading(Term());
+  (void)round_trip(serve_of(2, 1, "w2"));
+  CommandBuilder recalls;
+  CommandBuilder returns;
+  for (const std::string& item : items) {
+    recalls.put(ownership_key("p", item), encode_owner("w1", "w2"), LeaseId(1));
+    returns.erase(ownership_key("p", item));
+  }
+  backend_.apply({.kind = keyspace::CommandKind::kInternal}, recalls.build());
+  apply(returns);
+  backend_.coordinator().set_leading(Term(1));
+  backend_.settle();
+  EXPECT_EQ(std::ranges::count_if(items, [&](const std::string& item) { return owner_of(item) == "w1 on 1"; }), 3);
 }
 
 TEST_F(PoolsTest, AServerThatStartsKnowsWhoIsSetAside) {
