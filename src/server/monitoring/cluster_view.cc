@@ -55,6 +55,7 @@ class ViewBuilder {
       if (node::is_feature_level_held(keyspace)) known.pinned_feature_level = inputs_.replica->feature_level();
       known.replaces_voters = node::replace_after_setting(keyspace) > Duration::zero();
       known.has_used_up_spares = api::has_used_up_spares(*inputs_.replica);
+      known.membership = &inputs_.replica->raft().membership();
       known.far_clocks = far_clocks_;
       known.is_clock_outvoted = inputs_.replica->wall_clocks().is_outvoted(inputs_.now);
       known.live_bytes = api::live_bytes(keyspace);

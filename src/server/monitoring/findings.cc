@@ -68,6 +68,35 @@ std::string certificate_remedy(const std::string& server, const std::string& fil
          "if nothing uses that one any more, just remove it; `openssl storeutl -noout -text FILE` lists them.";
 }
 
+// One half of a configuration.
+struct Voters {
+  size_t count = 0;
+  std::vector<std::string> missing;
+
+  // Returns how many more of them may fail, which is negative without a majority.
+  [[nodiscard]] int margin() const {
+    return static_cast<int>(count - missing.size()) - static_cast<int>(count / 2) - 1;
+  }
+};
+
+Voters voters_of(const Membership& membership, MemberRole Member::* role, Incarnation Member::* incarnation,
+                 const v1::StatusResponse& view) {
+  Voters voters;
+  for (const Member& member : membership.members()) {
+    if (member.*role != MemberRole::kVoter) continue;
+    ++voters.count;
+    const std::string id = fmt::format("{:x}", member.id.value());
+    const auto server = std::ranges::find(view.servers(), id, &v1::ServerStatus::id);
+    const bool has_lost_its_disk = member.*incarnation != membership.incarnation_of(member.id);
+    if (server == view.servers().end()) {
+      voters.missing.push_back(id);
+    } else if (server->is_down() || has_lost_its_disk) {
+      voters.missing.push_back(server->name() + (has_lost_its_disk ? " (its earlier disk)" : ""));
+    }
+  }
+  return voters;
+}
+
 class Diagnosis {
  public:
   Diagnosis(const DiagnosisInputs& inputs, v1::StatusResponse& view) : inputs_(inputs), view_(view) {}
@@ -144,13 +173,30 @@ class Diagnosis {
     if (alive < majority) {
       report_no_quorum(down, majority - alive);
     } else if (!inputs_.has_leader) {
-      add_finding(kCritical, "no_leader",
-                  fmt::format("a majority of the members is up, but {} knows no leader", view_.seen_by()),
-                  "An election takes a second or two. If this lasts, check the members' logs for refused connections.");
+      report_no_leader();
     } else if (view_.voters() > 2 && view_.failures_tolerated() == 0) {
       add_finding(kWarning, "no_spare", "one more failure stops the cluster",
                   "Restart or replace the servers that are down.");
     }
+  }
+
+  void report_no_leader() {
+    if (inputs_.membership != nullptr && inputs_.membership->is_joint()) {
+      const Voters old = voters_of(*inputs_.membership, &Member::old_role, &Member::old_incarnation, view_);
+      if (old.margin() < 0) {
+        add_finding(kCritical, "no_quorum",
+                    fmt::format("an unfinished change of members needs a majority of the {} earlier voters, and {} "
+                                "does not reach {}",
+                                old.count, view_.seen_by(), fmt::join(old.missing, ", ")),
+                    "Start them with their data, even one that is being removed, or repair the links. Only when you "
+                    "have made sure that they are stopped and lost for good, stop the rest and run `conclave recover "
+                    "plan DIRECTORIES`.");
+        return;
+      }
+    }
+    add_finding(kCritical, "no_leader",
+                fmt::format("a majority of the members is up, but {} knows no leader", view_.seen_by()),
+                "An election takes a second or two. If this lasts, check the members' logs for refused connections.");
   }
 
   // Silence does not tell a dead server from a broken link, and a recovery beside a working cluster makes a second one.
@@ -519,17 +565,8 @@ void diagnose(const DiagnosisInputs& inputs, v1::StatusResponse& view) {
 
 void limit_failures_tolerated(const Membership& membership, v1::StatusResponse& view) {
   const auto limit_by = [&](MemberRole Member::* role, Incarnation Member::* incarnation) {
-    uint32_t voters = 0;
-    uint32_t alive = 0;
-    for (const Member& member : membership.members()) {
-      if (member.*role != MemberRole::kVoter) continue;
-      ++voters;
-      const auto server =
-          std::ranges::find(view.servers(), fmt::format("{:x}", member.id.value()), &v1::ServerStatus::id);
-      const bool has_lost_its_disk = member.*incarnation != membership.incarnation_of(member.id);
-      if (server != view.servers().end() && !server->is_down() && !has_lost_its_disk) ++alive;
-    }
-    view.set_failures_tolerated(std::min(view.failures_tolerated(), alive - std::min(alive, voters / 2 + 1)));
+    const auto margin = static_cast<uint32_t>(std::max(voters_of(membership, role, incarnation, view).margin(), 0));
+    view.set_failures_tolerated(std::min(view.failures_tolerated(), margin));
   };
   limit_by(&Member::role, &Member::incarnation);
   if (membership.is_joint()) limit_by(&Member::old_role, &Member::old_incarnation);

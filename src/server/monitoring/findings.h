@@ -33,6 +33,7 @@ struct MemoryCondition {
 struct DiagnosisInputs {
   StartupWait waits_for = StartupWait::kNothing;
   bool has_leader = false;
+  const Membership* membership = nullptr;  // null while the server has no data
   int64_t wall_seconds = 0;
   std::span<const api::Alarm> alarms;
   // Set if an operator has pinned the feature level (node/settings/settings.h).

@@ -284,6 +284,21 @@ TEST(FindingsTest, TheQuotaIsJudgedBeforeAWriteIsRefused) {
   EXPECT_EQ(findings(1000, 0), "");
 }
 
+TEST(FindingsTest, AChangeOfVotersWithoutItsOldMajorityHasNoQuorum) {
+  const auto voters = [](auto... ids) { return Membership::of_voters(std::vector{NodeId(ids)...}); };
+  const auto first_finding = [&](const Membership& old) {
+    const Membership joint = old.joint_with_target(voters(1U, 2U, 3U));
+    v1::StatusResponse view = cluster_of(3, 1);
+    const std::string text = findings_text(view, {.membership = &joint});
+    return text.substr(0, text.find('\n'));
+  };
+  EXPECT_EQ(first_finding(voters(1U, 3U)),
+            "critical no_quorum: an unfinished change of members needs a majority of the 2 earlier voters, and n1 does "
+            "not reach n3");
+  EXPECT_EQ(first_finding(voters(1U, 2U)),
+            "critical no_leader: a majority of the members is up, but n1 knows no leader");
+}
+
 TEST(FailuresTolerated, AChangeOfVotersNeedsTheOldMajorityToo) {
   const auto tolerated = [](const Membership& membership) {
     v1::StatusResponse view;
