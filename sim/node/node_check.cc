@@ -171,6 +171,15 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
     check_not_expired_late(lease, now);
   }
   for (Observer* observer : observers_) observer->on_command_end();
+  for (auto& send : std::exchange(held_sends_, {})) send();
+}
+
+void NodeCheck::send_when_recorded(const keyspace::Keyspace& keyspace, std::move_only_function<void()> send) {
+  if (keyspace.is_busy() && !digest_by_index_.contains(keyspace.applied().next())) {
+    held_sends_.push_back(std::move(send));
+  } else {
+    send();
+  }
 }
 
 std::string NodeCheck::leased_key(LeaseId lease) {

@@ -15,6 +15,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <map>
 #include <string>
 #include <vector>
@@ -92,6 +93,9 @@ class NodeCheck {
 
   // Call this right after a server's `keyspace` has applied `entry`.
   void note_applied(uint64_t server, Instant now, const Entry& entry, keyspace::Keyspace& keyspace);
+  // A large command is visible before its last slice has run, and only then enters the history. So that no client is
+  // ahead of the checks, this calls `send` once the history has all that `keyspace` shows.
+  void send_when_recorded(const keyspace::Keyspace& keyspace, std::move_only_function<void()> send);
   // Checks a state that a server loaded from a snapshot.
   void note_state(uint64_t server, keyspace::Keyspace& keyspace);
 
@@ -192,6 +196,7 @@ class NodeCheck {
   std::map<uint64_t, ServerDiskState> disks_;
   std::map<LogIndex, uint64_t> digest_by_index_;
   std::map<int64_t, std::vector<Event>> events_by_revision_;  // the complete history, keyed by revision
+  std::vector<std::move_only_function<void()>> held_sends_;
   int64_t compacted_revision_ = 0;
   Term applied_term_;
   Instant term_began_at_{};

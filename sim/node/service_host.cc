@@ -62,7 +62,10 @@ class ServiceHost::SimulatedCall final : public net::ServerCall {
   void deliver(Callback callback) {
     ASSERT_MSG(!has_ended, "{} is answered after its end", call_->path);
     if (host_.is_stopping_) return;
-    host_.world_.scheduler().schedule(host_.world_.now() + kAnswerDelay, std::move(callback));
+    auto send = [&world = host_.world_, callback = std::move(callback)]() mutable {
+      world.scheduler().schedule(world.now() + kAnswerDelay, std::move(callback));
+    };
+    host_.check_.send_when_recorded(host_.replica_.keyspace(), std::move(send));
   }
   void end() {
     ASSERT_MSG(!has_ended, "{} ends twice", call_->path);
