@@ -22,7 +22,7 @@ enum class FaultSource : uint8_t { kNone, kNemesis, kSpares, kQuorum };
 
 class Mixture {
  public:
-  explicit Mixture(uint64_t seed) : random_(seed ^ 0x616c6c) {}
+  explicit Mixture(uint64_t seed) : seed_(seed), random_(seed ^ 0x616c6c) {}
 
   RunResult run(RunContext& context) {
     RunResult result = run_with(draw_fault_source(), context);
@@ -93,8 +93,14 @@ class Mixture {
     }
     if (takes("timeline", 60)) add_timeline(knobs, random_, !is_fault_free);
     knobs.workloads.push_back(workload<Meetings>());
+    // These workloads seldom make a command that takes several turns, so every fifth seed has small slices.
+    if (seed_ % 5 == 1) {
+      knobs.replica.work_units_per_slice = 4U << (seed_ / 5 % 3);
+      names_ += " slices";
+    }
   }
 
+  uint64_t seed_;
   Random random_;
   std::string names_;
 };

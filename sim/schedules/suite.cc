@@ -47,10 +47,10 @@ class ScheduleOperator final : public Workload {
   // All clocks become right but the leader's, so it has to hand over. Two voters could not outvote it.
   void begin_liveness_phase() override {
     is_healed_ = true;
-    check_.read_clocks();
-    agree_on(NodeClock(world_.scheduler(), {}, 0).wall_milliseconds());
-    if (const size_t leader = cluster_.leader(); leader != SIZE_MAX && !is_fault_free_ && cluster_.fewest_voters() >= 3)
-      world_.machine(leader).clock.jump_wall_clock(std::chrono::hours(random_.coin() ? 1 : -1));
+    set_clocks_right();
+    const size_t leader = cluster_.leader();
+    has_one_wrong_clock_ = leader != SIZE_MAX && !is_fault_free_ && cluster_.fewest_voters() >= 3;
+    if (has_one_wrong_clock_) world_.machine(leader).clock.jump_wall_clock(std::chrono::hours(random_.coin() ? 1 : -1));
     for (size_t i = 0; i < kScheduleCount; ++i) runs_when_healed_.at(i) = check_.runs_of(name_of(i));
   }
 
@@ -81,7 +81,16 @@ class ScheduleOperator final : public Workload {
       repeat(mean, step);
     });
   }
+  void set_clocks_right() {
+    check_.read_clocks();
+    agree_on(NodeClock(world_.scheduler(), {}, 0).wall_milliseconds());
+  }
   void watch_clocks() {
+    // A removal that was asked for before the healing can still leave two voters.
+    if (has_one_wrong_clock_ && cluster_.fewest_voters() < 3) {
+      has_one_wrong_clock_ = false;
+      set_clocks_right();
+    }
     check_.read_clocks();
     world_.scheduler().schedule(world_.now() + milliseconds(20), [this] { watch_clocks(); });
   }
@@ -179,6 +188,7 @@ class ScheduleOperator final : public Workload {
   RunsCheck runs_;
   VisitingWorker worker_;
   bool is_healed_ = false;
+  bool has_one_wrong_clock_ = false;
   std::array<uint64_t, kScheduleCount> runs_when_healed_{};
 };
 

@@ -30,8 +30,9 @@ void Applier::apply_committed(Instant now) {
     if (count % keyspace::Keyspace::kPrefetchCommandsMax == 0 && !is_mid_command_) prefetch_committed(commit);
     const Entry& entry = raft_.entry(state_.applied().next());
     if (entry.type == EntryType::kCommand) {
-      const bool done = is_mid_command_ ? state_.keyspace().run_slice()
-                                        : state_.keyspace().apply(entry.index, entry.term, entry.payload);
+      const uint32_t units = options_.work_units_per_slice;
+      const bool done = is_mid_command_ ? state_.keyspace().run_slice(units)
+                                        : state_.keyspace().apply(entry.index, entry.term, entry.payload, units);
       is_mid_command_ = !done;
       // A large command continues in the next turn, so that it does not delay heartbeats, votes and keep-alives.
       if (!done) return;

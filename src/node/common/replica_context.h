@@ -109,6 +109,8 @@ struct ReplicaOptions {
   Duration forward_retry_interval = std::chrono::milliseconds(500);
   // The limit on entries applied, and on commands proposed, per turn. This many small entries take about 2 ms.
   uint32_t entries_per_turn = 2048;
+  // The work that one command may do in a turn.
+  uint32_t work_units_per_slice = keyspace::kWorkUnitsPerSlice;
   // The limit on command bytes per log write, unless a single command is larger. A write must fit into a segment, and a
   // large write delays the following ones.
   size_t batch_bytes_max = size_t{1} << 20;
