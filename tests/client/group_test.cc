@@ -91,6 +91,7 @@ TEST_F(GroupOnAServerTest, WatchersGetAllMembersAndThenChanges) {
   const auto first = session.join(group, "w1", "a");
   Recorder<std::string> told;
   std::atomic<int64_t> number{0};
+  int64_t with_both = 0;
   {
     const GroupWatch watch = client.watch_group(group, [&](const GroupChange& change) {
       std::string text = change.whole ? "whole" : "";
@@ -103,11 +104,12 @@ TEST_F(GroupOnAServerTest, WatchersGetAllMembersAndThenChanges) {
     EXPECT_TRUE(told.wait_for("whole +w1"));
     const auto second = session.join(group, "w2", "b");
     EXPECT_TRUE(told.wait_for(" +w2"));
+    with_both = number;  // w2 leaves before the watch ends
   }
   // A watch that resumes at an earlier view learns that w2 has left.
   const GroupWatch again = client.watch_group(
       group, [&](const GroupChange& change) { told.add(fmt::format("then {}", change.left.size())); },
-      {.number = number});
+      {.number = with_both});
   EXPECT_TRUE(told.wait_for("then 1"));
   Recorder<std::string> wrong;
   const GroupWatch none = client.watch_group("", [](const GroupChange&) {},
