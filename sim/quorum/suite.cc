@@ -27,8 +27,7 @@ constexpr Duration kPackageUpdateTime = 70s;
 class QuorumScenario {
  public:
   QuorumScenario(RunContext& context, const ChangeKnobs& change, RunResult& result)
-      : context_(context),
-        result_(result),
+      : result_(result),
         random_(context.seed),
         next_new_machine_(3 + random_.below(3)),
         knobs_(knobs_for(next_new_machine_, change)),
@@ -39,7 +38,6 @@ class QuorumScenario {
     const Instant begun = world_.now();
     const bool is_busy = random_.coin() || !knobs_.workloads.empty();
     result_.parameters = fmt::format("voters={} busy={}", next_new_machine_, is_busy);
-    NodeServer::set_verbose(context_.verbose);
     cluster_.install();
     if (is_busy) cluster_.start_clients();
     world_.run_for(5s);
@@ -192,7 +190,6 @@ class QuorumScenario {
     if (!is_written) cluster_.check().report_violation("nothing can be written" + story_);
   }
 
-  const RunContext& context_;
   RunResult& result_;
   Random random_;
   size_t next_new_machine_;
@@ -212,6 +209,7 @@ class QuorumScenario {
 }  // namespace
 
 RunResult run_quorum_scenario(RunContext& context, const ChangeKnobs& change) {
+  NodeServer::set_verbose(context.verbose);
   RunResult result;
   QuorumScenario(context, change, result).run();
   return result;

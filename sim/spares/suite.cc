@@ -45,7 +45,6 @@ class SparesScenario {
 
   void run() {
     const Instant begun = world_.now();
-    NodeServer::set_verbose(context_.verbose);
     cluster_.install();
     cluster_.start_clients();
     operator_.start();
@@ -213,6 +212,7 @@ class SparesScenario {
 }  // namespace
 
 RunResult run_spares_scenario(RunContext& context, const ChangeKnobs& change) {
+  NodeServer::set_verbose(context.verbose);
   RunResult result;
   SparesScenario(context, change, result).run();
   return result;
