@@ -414,7 +414,8 @@ void Planner::apply_recorded_loss(Entry& entry, const std::optional<Loss>& recor
     return;
   }
   ItemHistory& history = histories_[&entry];
-  const bool has_own_time = history.owner_lost_at != Instant::min();
+  // A busy server can skip a whole ownership. If that ended in a restart, its own time is of something before it.
+  const bool has_own_time = history.owner_lost_at != Instant::min() && history.previous_lease == recorded->lease;
   history.owner_lost_at = has_own_time ? std::min(history.owner_lost_at, recorded->at) : recorded->at;
   if (!recorded->worker.empty()) history.previous_owner = recorded->worker;
   history.kept_for = recorded->kept_for;

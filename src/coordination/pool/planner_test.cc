@@ -248,6 +248,18 @@ TEST(PlannerTest, ARestartAfterALongRunEndsARowOfLosses) {
   EXPECT_EQ(grant("w", 5), "+a>w");
 }
 
+TEST(PlannerTest, TheWaitForARestartDoesNotBeginAtAnEarlierLoss) {
+  const Instant began(100s);
+  for (const bool was_lost : {false, true}) {
+    Planner planner({.delay = 30s});
+    planner.finish_loading(began);
+    if (was_lost) planner.set_item(began, "a", Revision(2), std::nullopt, Planner::Cause::kExpired);
+    planner.set_item(began + 20s, "a", Revision(2), std::nullopt, Planner::Cause::kOrdinaryChange,
+                     Planner::Loss{.at = began + 20s, .worker = "w", .kept_for = 10s, .lease = LeaseId(3)});
+    EXPECT_EQ(planner.next_deadline(), began + 30s) << was_lost;
+  }
+}
+
 TEST(PlannerTest, APoolThatEndsHasItsItemsBack) {
   World world;
   world.make(3);
