@@ -314,8 +314,12 @@ bool Planner::has_item(ByteView name, Revision created) const {
   return found != nullptr && found->second.created == created;
 }
 
-void Planner::on_recall(ByteView name) {
-  if (Entry* const found = items_.find(name)) found->second.was_recalled = true;
+void Planner::on_owned(ByteView name, bool is_recall) {
+  Entry* const entry = items_.find(name);
+  if (entry == nullptr) return;
+  if (is_recall) entry->second.was_recalled = true;
+  // The next return begins a new wait, even if it comes from the same session.
+  if (const auto history = histories_.find(entry); history != histories_.end()) history->second.previous_lease = {};
 }
 
 void Planner::set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
@@ -414,7 +418,7 @@ void Planner::apply_recorded_loss(Entry& entry, const std::optional<Loss>& recor
     return;
   }
   ItemHistory& history = histories_[&entry];
-  // A busy server can skip a whole ownership. If that ended in a restart, its own time is of something before it.
+  // If the record names another session, this server has missed the return, and its own time is too early.
   const bool has_own_time = history.owner_lost_at != Instant::min() && history.previous_lease == recorded->lease;
   history.owner_lost_at = has_own_time ? std::min(history.owner_lost_at, recorded->at) : recorded->at;
   if (!recorded->worker.empty()) history.previous_owner = recorded->worker;

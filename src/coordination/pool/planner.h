@@ -108,8 +108,8 @@ class Planner {
   // A `created` revision of zero means that the item does not exist. `recorded` is the loss that the state has.
   void set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
                 const std::optional<Loss>& recorded = std::nullopt, uint32_t weight = 1);
-  // A busy server can apply a recall and the return before it reads the item. That must not look like a failure.
-  void on_recall(ByteView name);
+  // Reports a grant or a recall at once, because a busy server may read the item only after its return.
+  void on_owned(ByteView name, bool is_recall);
   // Returns an item that was ignored because the pool was full, if there is room for it now. Pass it to set_item().
   [[nodiscard]] std::optional<std::string> take_ignored_item();
   // The workers that exist now are not to blame for what they lose soon after `at`.

@@ -257,6 +257,10 @@ TEST(PlannerTest, TheWaitForARestartDoesNotBeginAtAnEarlierLoss) {
     planner.set_item(began + 20s, "a", Revision(2), std::nullopt, Planner::Cause::kOrdinaryChange,
                      Planner::Loss{.at = began + 20s, .worker = "w", .kept_for = 10s, .lease = LeaseId(3)});
     EXPECT_EQ(planner.next_deadline(), began + 30s) << was_lost;
+    planner.on_owned("a", false);
+    planner.set_item(began + 40s, "a", Revision(2), std::nullopt, Planner::Cause::kOrdinaryChange,
+                     Planner::Loss{.at = began + 40s, .worker = "w", .kept_for = 10s, .lease = LeaseId(3)});
+    EXPECT_EQ(planner.next_deadline(), began + 50s) << "the same session has returned it again";
   }
 }
 

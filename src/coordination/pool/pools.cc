@@ -63,8 +63,8 @@ void Pools::on_event(const keyspace::Version& event, bool expired) {
       found->second->planner.has_item(name->item, Revision(event.create))) {
     return;
   }
-  if (is_owner && !event.is_tombstone() && !owner_value_of(event.value()).next.empty())
-    found->second->planner.on_recall(name->item);
+  if (is_owner && !event.is_tombstone())
+    found->second->planner.on_owned(name->item, !owner_value_of(event.value()).next.empty());
   auto& to = is_owner && expired && event.is_tombstone() ? expired_items_ : pending_changes_;
   to.push_back({.pool = found->first, .item = std::string(name->item)});
 }
