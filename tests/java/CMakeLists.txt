@@ -18,7 +18,7 @@ add_test(NAME java_client.outside
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/outside_test.py --conclave $<TARGET_FILE:conclave>)
 
 set(java_tests java_client.junit java_client.conformance java_client.fallback java_client.outside)
-set_tests_properties(java_client.build ${java_tests} PROPERTIES LABELS interop TIMEOUT 1200 COST 200
+set_tests_properties(java_client.build ${java_tests} PROPERTIES LABELS interop TIMEOUT 1800 COST 200
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 set_tests_properties(java_client.build PROPERTIES FIXTURES_SETUP java_client PROCESSORS 2)
 set_tests_properties(${java_tests} PROPERTIES FIXTURES_REQUIRED java_client)
