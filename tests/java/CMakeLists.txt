@@ -18,8 +18,10 @@ add_test(NAME java_client.outside
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/outside_test.py --conclave $<TARGET_FILE:conclave>)
 
 set(java_tests java_client.junit java_client.conformance java_client.fallback java_client.outside)
-set_tests_properties(java_client.build ${java_tests} PROPERTIES LABELS interop TIMEOUT 1800 COST 200
+set_tests_properties(java_client.build ${java_tests} PROPERTIES LABELS interop TIMEOUT 1200 COST 200
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+# It starts a JVM for each driver, which is slow beside the other tests.
+set_tests_properties(java_client.conformance PROPERTIES TIMEOUT 1800)
 set_tests_properties(java_client.build PROPERTIES FIXTURES_SETUP java_client PROCESSORS 2)
 set_tests_properties(${java_tests} PROPERTIES FIXTURES_REQUIRED java_client)
 # Two Mavens must not download into one repository at the same time.
