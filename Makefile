@@ -11,7 +11,7 @@ ROUNDS ?= 5
 REQUESTS ?= 200000
 SEED ?= 1
 
-.PHONY: help setup build package server-packages test nightly interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks \
+.PHONY: help setup build package server-packages test nightly release-check interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks \
   bench fuzz asan tsan tidy format btrfs plain planted digests differential kubernetes control-plane helm streams links year fencing \
   endurance machine pods power-cuts clean
 
@@ -46,9 +46,13 @@ format:
 	@git ls-files -co --exclude-standard '*.cc' '*.h' | xargs clang-format-19 -i
 
 ## make nightly   the nightly tests, sanitizers, planted bugs, fuzzing, upgrades, Kubernetes and more, where a change can affect them
-##                FOR=1h ends in time, and ONLY=asan chooses steps; CONTRIBUTING.md says which a folder needs
+##                FOR=1h ends in time, and ONLY=asan chooses steps; CONTRIBUTING.md says which suit a folder
 nightly:
 	@tools/nightly.py $(if $(FOR),--for $(FOR)) $(ONLY)
+
+## make release-check  the nightly steps that a release needs, in about four hours; it resumes, and takes FOR and ONLY too
+release-check:
+	@tools/nightly.py --release $(if $(FOR),--for $(FOR)) $(ONLY)
 
 ## make package   all that users install, in build/release/dist/: the server as a tarball, a .deb and an OCI image, and the libraries
 ##                ARCH=arm64 builds into build/arm64/dist/; PROFILED=1 builds twice, for a faster server, into build/profiled/dist/
@@ -149,9 +153,10 @@ fuzz: setup
 	@tools/test/fuzz.sh $(ONLY)
 
 ## make asan tsan the tests under address and undefined, and under thread sanitizer; those of one folder: FOLDER=src/raft
+asan tsan: TARGETS = $(if $(FOLDER),$(FOLDER)/all,all) $(if $(filter-out tests,$(FOLDER)),,conclave long_test_programs nightly_test_programs)
 asan tsan: setup
 	@tools/configure.sh $@
-	cmake --build build/$@ -j $(JOBS) --target $(if $(FOLDER),$(FOLDER)/all,all) $(if $(filter-out tests,$(FOLDER)),,conclave long_test_programs nightly_test_programs)
+	cmake --build build/$@ -j $(JOBS) --target $(TARGETS)
 	cd build/$@/$(FOLDER) && CONCLAVE_KEYSPACE_STEPS=50000 CONCLAVE_WAL_DAMAGES=2000 CONCLAVE_NODE_CRASH_STRIDE=10 \
 	  "$(CURDIR)/tools/sanitized.sh" ctest --output-on-failure --no-tests=error -j $(JOBS) $(CTEST)
 

@@ -16,6 +16,7 @@ import fcntl
 import math
 import os
 import pathlib
+import shlex
 import signal
 import subprocess
 import sys
@@ -33,6 +34,13 @@ ALL_CODE = (*BUILD_FILES, "clients/", "deploy/", "examples/", "packaging/", "sim
 # The full ranges of seeds, and the tests of tests/ under a sanitizer, each take about an hour. They run in slices, so that
 # an interruption or a failure loses little.
 SLICES = 8
+THREADED_FOLDERS = ("cli", "client", "net", "server")
+# Between them, these use every thread of a server: the log, snapshots, backups, TLS, passwords and the history.
+FEW_SERVER_TESTS = ("commands.history", "interop.access.Verbs", "interop.etcdctl.LeaderKilledTls", "interop.membership.Replace",
+                    "oncall.backup", "python_client.conformance.threads.Faults")
+# What `make release-check` runs, by the beginnings of the steps' names. It must fit into four hours on two cores.
+RELEASE_STEPS = ("tests.seeds", *(f"{preset}.{part}" for preset in ("asan", "tsan") for part in (*THREADED_FOLDERS, "real_servers")),
+                 "upgrade", "streams", "links", "kubernetes", "control-plane", "helm")
 LOG_LINES_SHOWN = 30
 # A step that is stopped has this long to end its servers, before it is killed.
 STOP_SECONDS = 10
@@ -67,11 +75,14 @@ def code_below(folder: str) -> tuple[str, ...]:
 def sanitizer_steps(preset: str) -> Iterator[Step]:
     # The thread sanitizer's build has tests only for the code that starts threads (cmake/Conclave.cmake).
     tested = [path.parent.name for path in sorted(ROOT.glob("src/*/CMakeLists.txt")) if "conclave_test(" in path.read_text()]
-    folders = {f"src/{name}": code_below(name) for name in (tested if preset == "asan" else ("cli", "client", "net", "server"))}
+    folders = {f"src/{name}": code_below(name) for name in (tested if preset == "asan" else THREADED_FOLDERS)}
     if preset == "asan":
         folders |= {"sim": code_below("sim"), "fuzz": (*code_below("server"), "fuzz/")}
     for folder, inputs in folders.items():
         yield Step(f"{preset}.{folder.removeprefix('src/')}", f"make {preset} FOLDER={folder}", inputs)
+    # make turns $$ into $.
+    few = shlex.quote(f"-R '^({'|'.join(FEW_SERVER_TESTS)})$$'")
+    yield Step(f"{preset}.real_servers", f"make {preset} FOLDER=tests TARGETS=conclave CTEST={few}", ALL_CODE)
     for number in range(1, SLICES + 1):
         yield Step(f"{preset}.tests.{number}", f"make {preset} FOLDER=tests CTEST='-I {number},,{SLICES}'", ALL_CODE)
 
@@ -215,13 +226,16 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", help="only the steps whose names begin like this, such as asan or planted.raft")
     parser.add_argument("--for", dest="duration", type=seconds, default=math.inf, help="end within this time, such as 10m or 1h")
+    parser.add_argument("--release", action="store_true", help="only the steps that a release needs")
     parser.add_argument("--list", action="store_true", help="print the steps that are due in their order, and run nothing")
     options = parser.parse_args()
     deadline = time.monotonic() + options.duration - 2 * STOP_SECONDS
     steps = [step for step in all_steps() if step.name.startswith(tuple(options.names) or "")]
+    if options.release:
+        steps = [step for step in steps if step.name.startswith(RELEASE_STEPS)]
     for name in options.names:
         if not any(step.name.startswith(name) for step in steps):
-            parser.error(f"no step is called '{name}'; --list prints those that are due")
+            parser.error(f"no step{' of a release' if options.release else ''} is called '{name}'; --list prints those that are due")
     if options.list:
         for step in due_steps(steps, ROOT, describe_compilers()):
             print(f"{step.name}: {step.command}")

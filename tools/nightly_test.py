@@ -158,6 +158,17 @@ class Inputs(unittest.TestCase):
         for name in " ".join(re.findall(r"`([a-z].*?)`", " ".join(only for _, only in rows))).split():
             self.assertTrue(any(step.startswith(name) for step in steps), name)
 
+    def test_a_release_names_only_real_steps(self):
+        steps = [step.name for step in nightly.all_steps()]
+        for name in nightly.RELEASE_STEPS:
+            self.assertTrue(any(step.startswith(name) for step in steps), name)
+
+    def test_the_few_tests_of_real_servers_build_only_the_server(self):
+        (step,) = (step for step in nightly.all_steps() if step.name == "tsan.real_servers")
+        commands = subprocess.check_output(f"{step.command} --dry-run", shell=True, cwd=nightly.ROOT, text=True)
+        self.assertIn("--target conclave\n", commands)
+        self.assertIn(f"-R '^({'|'.join(nightly.FEW_SERVER_TESTS)})$'", commands)
+
     def test_the_workflow_runs_every_step_once(self):
         workflow = (nightly.ROOT / ".github/workflows/nightly.yml").read_text()
         names = re.search(r"only: \[([^]]*)\]", workflow)[1].replace(",", " ").split()
