@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What a test run came to, from ctest's JUnit file: why tests were skipped, and one line of counts at the end."""
+"""What a test run came to, from ctest's JUnit file: the slowest tests, why tests were skipped, and one line of counts at the end."""
 import argparse
 import re
 import sys
@@ -7,6 +7,7 @@ import xml.etree.ElementTree as ET
 
 # How unittest and pytest close a run that passed without some of its cases. To ctest, such a script has passed.
 SKIPPED_CASES = re.compile(r"^OK \(.*\bskipped=(\d+)|^\d+ passed, (\d+) skipped", re.MULTILINE)
+SLOWEST_SHOWN = 10
 
 
 def reason_of(test: ET.Element) -> str:
@@ -27,12 +28,21 @@ def why_skipped(test: ET.Element) -> str | None:
     return f"the script skipped {cases[1] or cases[2]} of its cases; ctest's -V shows which" if cases else None
 
 
+def print_slowest(tests: list[ET.Element]) -> None:
+    times = sorted(((float(test.get("time", 0)), test.get("name", "?")) for test in tests), reverse=True)
+    print("\nSlowest:")
+    for seconds, name in times[:SLOWEST_SHOWN]:
+        print(f"  {seconds:6.1f} s  {name}")
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("results", help="the JUnit file")
     parser.add_argument("--no-skips", action="store_true", help="exit with 1 if a test or one of its cases was skipped")
     options = parser.parse_args()
     tests = ET.parse(options.results).getroot().findall("testcase")
+    if tests:
+        print_slowest(tests)
     failed = sum(test.get("status") == "fail" for test in tests)
     skipped: dict[str, list[str]] = {}
     for test in tests:

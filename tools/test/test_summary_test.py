@@ -39,6 +39,11 @@ class Summary(unittest.TestCase):
             with self.subTest(name):
                 self.assertEqual(summarise(f"passes|{name}", "--no-skips").returncode, 1)
 
+    def test_it_names_the_ten_slowest(self):
+        cases = "".join(f'<testcase name="t{seconds}" time="{seconds}" status="run"/>' for seconds in range(12))
+        said = subprocess.check_output([sys.executable, SUMMARY, "/dev/stdin"], input=f"<testsuite>{cases}</testsuite>", text=True)
+        self.assertEqual([line.split()[-1] for line in said.splitlines() if " s  " in line], [f"t{each}" for each in range(11, 1, -1)])
+
     def test_a_run_without_skips_passes(self):
         self.assertEqual(summarise("passes", "--no-skips").returncode, 0)
 
