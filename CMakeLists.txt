@@ -14,7 +14,7 @@ set(CONCLAVE_WARNINGS_AS_ERRORS OFF CACHE STRING "Warnings end the build: ON, OF
 option(CONCLAVE_TESTS "Tests and benchmarks too; on where GoogleTest is installed" ${GTest_FOUND})
 option(CONCLAVE_FUZZ "Build the libFuzzer targets (clang only)" OFF)
 option(CONCLAVE_PRECOMPILED "Parse the headers of libraries once instead of for each file" ON)
-option(CONCLAVE_BATCHED "Compile the larger libraries and tests ten files at a time" ON)
+option(CONCLAVE_BATCHED "Compile the files of each library and test in batches" ON)
 set(CONCLAVE_SANITIZE "" CACHE STRING "Value of -fsanitize=, empty for none")
 
 # CMake's default is no optimisation at all, which nobody wants of a server.

@@ -2,24 +2,30 @@
 # g++ spends seconds on instantiating the same templates, which no precompiled header saves. A batch does that once.
 #
 # Files of one batch share their unnamed namespace. If the compiler reports a redefinition there, give the thing a more
-# specific name, move one of the files to another batch, or list it under APART. A file with REACHED in an inline function
-# belongs there too. A name that many files define for themselves can be listed under PRIVATE_NAMES, if no header uses it.
+# specific name. A name that many files define for themselves can be listed under PRIVATE_NAMES, if no header uses it.
+# A file with flags of its own belongs under APART.
 #
 # CMake's own UNITY_BUILD writes absolute paths into its batches, so ccache would not recognise them in another checkout.
-set(CONCLAVE_BATCH_FILES_MAX 10)
 
-# conclave_batch(TARGET [BATCHED [PRIVATE_NAMES name ...] [APART file ...]]): the target's files stay its sources, but are
-# compiled only through their batches.
+# With more, a compiler would need over 2 GB of memory.
+set(CONCLAVE_BATCH_FILES_MAX 40)
+
+# conclave_batch(TARGET [PRIVATE_NAMES name ...] [APART file ...]): the target's files stay its sources, but are compiled
+# only through their batches, which are of equal length. Generated files, whose paths are absolute, stay apart.
 function(conclave_batch target)
-  cmake_parse_arguments(ARG "BATCHED" "" "PRIVATE_NAMES;APART" ${ARGN})
-  if(NOT ARG_BATCHED OR NOT CONCLAVE_BATCHED)
-    return()
-  endif()
+  cmake_parse_arguments(ARG "" "" "PRIVATE_NAMES;APART" ${ARGN})
   get_target_property(files ${target} SOURCES)
   list(REMOVE_ITEM files "" ${ARG_APART})
+  list(FILTER files EXCLUDE REGEX "^/")
+  list(LENGTH files count)
+  if(count LESS 2 OR NOT CONCLAVE_BATCHED)
+    return()
+  endif()
+  math(EXPR batches "(${count} + ${CONCLAVE_BATCH_FILES_MAX} - 1) / ${CONCLAVE_BATCH_FILES_MAX}")
+  math(EXPR length "(${count} + ${batches} - 1) / ${batches}")
   set(number 0)
   while(files)
-    list(SUBLIST files 0 ${CONCLAVE_BATCH_FILES_MAX} members)
+    list(SUBLIST files 0 ${length} members)
     list(REMOVE_ITEM files ${members})
     set(text "")
     foreach(member IN LISTS members)

@@ -10,7 +10,7 @@ conclave_library(conclave_sim
     world/network.cc world/partitions.cc world/scheduler.cc world/world.cc world/world_suite.cc
     run/range.cc
   DEPENDS conclave_base conclave_env
-  BATCHED APART run/range.cc)
+  APART run/range.cc)
 set_source_files_properties(run/range.cc PROPERTIES COMPILE_DEFINITIONS CONCLAVE_COMMIT="${CONCLAVE_COMMIT}")
 
 # The raft suites: Raft alone, with its clients and checkers.
@@ -18,8 +18,7 @@ conclave_library(conclave_sim_raft
   SOURCES raft/hostile.cc raft/log_sector.cc raft/membership_changes.cc raft/minimal_log.cc raft/raft_cluster.cc raft/raft_graphs_suite.cc
     raft/raft_history.cc raft/raft_knobs.cc raft/raft_server.cc raft/register_machine.cc
     raft/raft_check.cc raft/raft_suite.cc raft/snapshot_store.cc
-  DEPENDS conclave_sim conclave_raft_testing
-  BATCHED)
+  DEPENDS conclave_sim conclave_raft_testing)
 
 # The suites that run full servers, from api::Service down.
 conclave_library(conclave_sim_node
@@ -36,53 +35,35 @@ conclave_library(conclave_sim_node
     namespaces/limits_check.cc namespaces/recount.cc namespaces/suite.cc namespaces/teams.cc node/lock_check.cc node/lock_clients.cc
     coordination/session_owner.cc node/lease_lateness.cc node/node_check.cc node/node_cluster.cc node/node_server.cc
     node/service_host.cc node/upkeep_suite.cc spares/check.cc spares/operator.cc spares/suite.cc quorum/suite.cc
-  DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto
-  BATCHED)
-
-conclave_library(conclave_sim_schedules
-  SOURCES schedules/check.cc schedules/runs_check.cc schedules/suite.cc schedules/worker.cc
-  DEPENDS conclave_sim_node conclave_sim_timeline
-  BATCHED)
-conclave_library(conclave_sim_timeline SOURCES timeline/check.cc timeline/reader.cc timeline/suite.cc DEPENDS conclave_sim_node BATCHED)
-
-# All of the above at once.
-conclave_library(conclave_sim_all SOURCES all/meetings.cc all/suite.cc DEPENDS conclave_sim_schedules conclave_sim_timeline BATCHED)
+    schedules/check.cc schedules/runs_check.cc schedules/suite.cc schedules/worker.cc timeline/check.cc timeline/reader.cc
+    timeline/suite.cc all/meetings.cc all/suite.cc
+  DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto)
 
 # Which cluster a directory belongs to, under an operator who makes mistakes.
 conclave_library(conclave_sim_formation
   SOURCES formation/check.cc formation/operator.cc formation/process.cc formation/suite.cc formation/world.cc
-  DEPENDS conclave_formation conclave_raft_testing conclave_sim
-  BATCHED)
+  DEPENDS conclave_formation conclave_raft_testing conclave_sim)
 
-# Whole clusters in fixed steps, under running clients: restores, recoveries, promotions and the moves of a namespace.
+# Whole clusters in fixed steps, under running clients: restores, recoveries, promotions, the moves of a namespace, and bad workers.
 conclave_library(conclave_sim_regions
   SOURCES move/check.cc move/client.cc move/mover_process.cc move/suite.cc recovery/check.cc recovery/client.cc recovery/suite.cc
     region/administrator.cc region/region.cc region/session_link.cc
-  DEPENDS conclave_api conclave_mover conclave_node conclave_raft_testing conclave_session_core conclave_sim
-  BATCHED)
-
-# Pools and queues beside bad workers, on the same clusters.
-conclave_library(conclave_sim_workers
-  SOURCES workers/fleet.cc workers/pool_scenarios.cc workers/queue_scenarios.cc workers/suite.cc workers/worker.cc
-  DEPENDS conclave_sim_regions
-  BATCHED)
+    workers/fleet.cc workers/pool_scenarios.cc workers/queue_scenarios.cc workers/suite.cc workers/worker.cc
+  DEPENDS conclave_api conclave_mover conclave_node conclave_raft_testing conclave_session_core conclave_sim)
 
 find_package(nlohmann_json 3.11 REQUIRED)
 # What the C++ session core does, as conformance vectors.
 conclave_library(conclave_sim_vectors
   SOURCES vectors/player.cc vectors/recorder.cc vectors/suite.cc
-  DEPENDS conclave_sim_node nlohmann_json::nlohmann_json
-  BATCHED)
+  DEPENDS conclave_sim_node nlohmann_json::nlohmann_json)
 
 conclave_binary(simulate SOURCES simulate.cc
-  DEPENDS conclave_sim_formation conclave_sim_raft conclave_sim_node conclave_sim_regions conclave_sim_schedules conclave_sim_vectors conclave_sim_timeline
-    conclave_sim_all conclave_sim_workers CLI11::CLI11)
+  DEPENDS conclave_sim_formation conclave_sim_raft conclave_sim_node conclave_sim_regions conclave_sim_vectors CLI11::CLI11)
 
 conclave_test(sim_test
   SOURCES disk/disk_test.cc run/decisions_test.cc run/range_test.cc run/swarm_test.cc world/clock_test.cc world/network_test.cc
     world/partitions_test.cc world/scheduler_test.cc world/world_test.cc
-  DEPENDS conclave_sim
-  BATCHED)
+  DEPENDS conclave_sim)
 
 conclave_test(sim_raft_test
   SOURCES raft/minimal_log_test.cc raft/raft_check_test.cc
@@ -93,8 +74,7 @@ conclave_test(sim_node_test
     coordination/checks/operator_check_test.cc coordination/checks/service_time_test.cc node/lease_lateness_test.cc
     node/lock_check_test.cc
     coordination/checks/claim_history_test.cc
-  DEPENDS conclave_sim_node
-  BATCHED APART coordination/checks/claim_history_test.cc)
+  DEPENDS conclave_sim_node)
 
 # Tests the command line: exit codes, --shrink and --replay.
 add_test(NAME simulate.command

@@ -1,3 +1,5 @@
+include(conformance.cmake)
+
 # What crosses folders; a line for each.
 if(TARGET conclave_sim)
   add_subdirectory(wal)

@@ -84,7 +84,7 @@ GATE = "api/gate/gate.h"
 UNCHECKED_FUNCTIONS = ("of_cluster", "admit_unchecked", "admit_server_decision")
 UNCHECKED_PERMIT = re.compile(rf"\b({'|'.join(UNCHECKED_FUNCTIONS)})\(")
 # Only this file hands a write to the replica, and it asks for a permit.
-PROPOSER = "api/call/replica_requests.h"
+PROPOSER = "api/call/replica_requests.cc"
 REPLICA_WRITE = re.compile(r"replica(_|\(\))?(\.|->)write\(")
 # These libraries add many seconds to the compilation of each file that includes them. Folder -> name, and the files that may.
 # All others use the header of the first.

@@ -12,7 +12,7 @@ finish() {
   rm -rf "$directory"
 }
 trap finish EXIT
-"$conclave" start --name n1 --data "$directory/data" --client-listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 \
+"$conclave" start --log-segment-mib 9 --name n1 --data "$directory/data" --client-listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 \
   > "$directory/out" 2> "$directory/err" &
 server=$!
 for _ in $(seq 100); do grep -q ready "$directory/out" && break; sleep 0.1; done

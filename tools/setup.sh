@@ -43,6 +43,8 @@ for_server() {
   need_command "${CXX:-g++}" g++ "g++ 12 or newer"
   need_command cmake cmake "CMake 3.25 or newer"
   need_command ninja ninja-build Ninja
+  # A build directory looks for it only once, so it must be there before the first build.
+  need_command ccache ccache "ccache (optional: it makes later builds faster)"
   need_command protoc protobuf-compiler "protoc, the compiler of Protocol Buffers"
   need_header google/protobuf/message.h libprotobuf-dev "Protocol Buffers"
   need_header fmt/format.h libfmt-dev fmt
@@ -69,7 +71,6 @@ for_test() {
   need_module ensurepip python3-venv "Python's venv and ensurepip"
   need_command make make
   need_command git git
-  need_command ccache ccache
   need_command ld.mold mold "mold (optional: it links the tests faster)"
   need_command etcdctl etcd-client
   need_command curl curl

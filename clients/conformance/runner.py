@@ -3,6 +3,9 @@
 
 runner.py --driver 'COMMAND' [--conclave BINARY] [--old-conclave BINARY] [--only-http1] [--long-links] [unittest's arguments]
 """
+import os
+import sys
+
 from addresses import Addresses
 from causes import Causes
 from faults import CutOffServer, Faults
@@ -23,7 +26,7 @@ from streams import Path, Streams
 from surroundings import Names, Proxies
 from tls import Tls
 
-from harness import suite
+from harness import SKIPPED, suite
 
 __all__ = ["Addresses", "Causes", "Choice", "CutOffServer", "Faults", "Histories", "Judge", "Keys", "Limits", "Links", "LongLinks", "Names",
            "Operators", "Outages", "Path", "Prefetch", "Primitives", "Proxies", "Refusals", "Schedules", "Settings", "Sickness", "Streams",
@@ -36,7 +39,11 @@ def main():
     parser.add_argument("--old-conclave", help="the binary from which the rolling upgrade starts; by default the same as --conclave")
     parser.add_argument("--only-http1", action="store_true", help="puts a proxy that passes no HTTP/2 before each endpoint")
     parser.add_argument("--long-links", action="store_true", help="adds LongLinks, and has Links break at 50 offsets")
+    parser.add_argument("--skip-without", metavar="FILE", help="exits with 77 if this file was not built, as on a machine without Go")
     suite.parse(parser)
+    if suite.OPTIONS.skip_without and not os.path.exists(suite.OPTIONS.skip_without):
+        print("the driver was not built")
+        sys.exit(SKIPPED)
     Sickness.leave_out_what_the_language_cannot_have()
     for scenario in LongLinks, Outages, Path, Prefetch, Proxies, Refusals, Streams:
         scenario.leave_out_unless_it_applies()

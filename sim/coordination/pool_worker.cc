@@ -10,7 +10,7 @@ namespace {
 using client::Outcome;
 using std::chrono::milliseconds;
 
-constexpr Duration kMeanWorkTime = milliseconds(150);
+constexpr Duration kMeanItemWorkTime = milliseconds(150);
 // The mean delay before a write reaches the fenced resource.
 constexpr Duration kMeanWriteDelay = milliseconds(400);
 
@@ -115,7 +115,7 @@ void PoolWorker::apply_item_changes(const std::vector<client::OwnedItems::Change
       check_.note_work_started(pool_name_, item.name, item.token, owner_.session_core().id(), *this);
       work_on_item(item);
     } else if (is_cooperative_ || !random_.chance(1, 20)) {
-      owner_.schedule(random_.exponential(kMeanWorkTime),
+      owner_.schedule(random_.exponential(kMeanItemWorkTime),
                       [this, name = item.name, token = item.token] { give_back(name, token); });
     }
   }
@@ -130,7 +130,7 @@ void PoolWorker::work_on_item(const client::PoolItem& item) {
         [&check = check_, pool = pool_name_, name = item.name, token = item.token,
          session = owner_.session_core().id()] { check.note_write(pool, name, token, session); });
   }
-  owner_.schedule(random_.exponential(10 * kMeanWorkTime), [this, item] { work_on_item(item); });
+  owner_.schedule(random_.exponential(10 * kMeanItemWorkTime), [this, item] { work_on_item(item); });
 }
 
 void PoolWorker::give_back(const std::string& item, int64_t token, uint32_t keep_ms) {

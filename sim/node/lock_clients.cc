@@ -12,9 +12,9 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-constexpr Duration kMeanHoldTime = milliseconds(300);
-constexpr Duration kMeanPause = milliseconds(300);
-constexpr Duration kWatchRetryDelay = milliseconds(100);
+constexpr Duration kMeanLockHoldTime = milliseconds(300);
+constexpr Duration kMeanLockPause = milliseconds(300);
+constexpr Duration kLockWatchRetryDelay = milliseconds(100);
 
 // Returns a read of the claims on a lock, sorted by age.
 etcdserverpb::RangeRequest claims_of(const std::string& lock, etcdserverpb::RangeRequest::SortOrder order,
@@ -41,14 +41,14 @@ class LockClients::Client {
   }
   void begin_liveness_phase() {
     if (stage_ == Stage::kHolding)
-      schedule_next_step(parent_.random_.exponential(kMeanHoldTime), [this] { release_claim(); });
+      schedule_next_step(parent_.random_.exponential(kMeanLockHoldTime), [this] { release_claim(); });
     switch_server();
   }
   // Moves the client's watch, if it has one, to another server.
   void switch_server() {
     if (!is_watch_attached()) return;
     detach_watch();
-    schedule_watch_attach(kWatchRetryDelay);
+    schedule_watch_attach(kLockWatchRetryDelay);
   }
   [[nodiscard]] bool is_idle() const { return stage_ == Stage::kIdle; }
   [[nodiscard]] bool is_watch_attached() const { return watch_ != 0; }
@@ -142,7 +142,7 @@ class LockClients::Client {
     parent_.lock_check_.note_released(lease_);
     parent_.lock_check_.note_wait_ended(lease_);
     lease_ = LeaseId();
-    begin_after(random().exponential(kMeanPause));
+    begin_after(random().exponential(kMeanLockPause));
   }
   // Handles a response that says that the client's lease or claim is gone.
   void on_lease_lost() {
@@ -287,7 +287,7 @@ class LockClients::Client {
     ++parent_.result_.counts["lock waits"];
     parent_.lock_check_.note_waiting(lease_, predecessor_key_, watch_from_revision_);
     // Sometimes delay the watch, so that the deletion has already happened and is delivered from history.
-    schedule_watch_attach(random().coin() ? Duration() : random().exponential(kWatchRetryDelay));
+    schedule_watch_attach(random().coin() ? Duration() : random().exponential(kLockWatchRetryDelay));
   }
   void schedule_watch_attach(Duration pause) {
     schedule_next_step(pause, [this] { attach_watch(); });
@@ -312,7 +312,7 @@ class LockClients::Client {
     }
     stage_ = Stage::kHolding;
     parent_.lock_check_.note_lock_held(lock_name_, lease_, token_, revision, now(), validity_);
-    schedule_next_step(random().exponential(kMeanHoldTime), [this] { release_claim(); });
+    schedule_next_step(random().exponential(kMeanLockHoldTime), [this] { release_claim(); });
   }
   void release_claim() {
     const uint64_t way = random().below(8);
@@ -382,7 +382,7 @@ LockClients::LockClients(World& world, NodeCluster& cluster, NodeCheck& check, c
 LockClients::~LockClients() = default;
 
 void LockClients::start() {
-  for (const auto& client : clients_) client->begin_after(random_.exponential(kMeanPause));
+  for (const auto& client : clients_) client->begin_after(random_.exponential(kMeanLockPause));
 }
 
 void LockClients::begin_liveness_phase() {

@@ -15,7 +15,7 @@
 namespace conclave::access {
 namespace {
 
-constexpr uint8_t kFormatVersion = 1;
+constexpr uint8_t kTokenFormatVersion = 1;
 constexpr size_t kPublicKeyBytes = 32;
 constexpr size_t kSignatureBytes = 64;
 
@@ -43,7 +43,7 @@ std::string public_key_of(ByteView private_key) {
 }
 
 std::string sign_token(const TokenClaims& claims, ByteView private_key) {
-  std::string bytes(1, kFormatVersion);
+  std::string bytes(1, kTokenFormatVersion);
   ByteWriter writer(bytes);
   writer.fixed(static_cast<uint64_t>(claims.key.value()));
   writer.fixed(claims.user);
@@ -60,7 +60,7 @@ std::string sign_token(const TokenClaims& claims, ByteView private_key) {
 std::optional<TokenClaims> parse_token(std::string_view token) {
   const std::string bytes = from_base64(token).value_or("");
   ByteReader reader(bytes);
-  if (reader.fixed<uint8_t>() != kFormatVersion) return std::nullopt;
+  if (reader.fixed<uint8_t>() != kTokenFormatVersion) return std::nullopt;
   TokenClaims claims;
   claims.key = LeaseId(static_cast<int64_t>(reader.fixed<uint64_t>()));
   claims.user = reader.fixed<uint64_t>();

@@ -19,35 +19,19 @@ conclave_library(conclave_api
     timeline/timeline.cc timeline/timeline_call.cc
     call/sliced_call.cc etcd/measured_read.cc admission/credits.cc
   DEPENDS conclave_timeline conclave_timeline_proto
-    conclave_access conclave_base conclave_env conclave_json conclave_keyspace conclave_coordination conclave_diagnosis conclave_net conclave_node conclave_proto OpenSSL::Crypto
-  BATCHED APART native/group_feed.cc json/batch.cc json/plain_json.cc timeline/timeline.cc timeline/timeline_call.cc)
+    conclave_access conclave_base conclave_env conclave_json conclave_keyspace conclave_coordination conclave_diagnosis conclave_net conclave_node conclave_proto OpenSSL::Crypto)
 target_link_libraries(conclave_api PRIVATE nlohmann_json::nlohmann_json)
 
+# As one batch, these two would need over 2 GB to compile.
 conclave_test(api_test
   SOURCES call/overload_test.cc admission/alarms_test.cc cluster/cluster_test.cc errors_test.cc etcd/kv_test.cc etcd/lease_test.cc
     etcd/lock_test.cc etcd/watch_test.cc json/json_test.cc monitoring/monitoring_test.cc
-    auth/access_test.cc call/logins_test.cc namespaces/limits_test.cc namespaces/move_calls_test.cc namespaces/namespace_calls_test.cc
-    admission/turns_test.cc native/groups_test.cc native/inspection_test.cc native/operators_test.cc native/pools_test.cc
+    auth/access_test.cc call/logins_test.cc native/groups_test.cc native/inspection_test.cc native/operators_test.cc native/pools_test.cc
     native/queues_test.cc native/session_events_test.cc native/session_streams_test.cc native/sessions_test.cc
-    namespaces/move_steps_test.cc admission/admission_test.cc
-  DEPENDS conclave_api
-  BATCHED APART admission/admission_test.cc)
-
-conclave_test(json_batch_test
-  SOURCES json/batch_test.cc json/plain_json_test.cc
-  DEPENDS conclave_api
-  BATCHED)
-
-conclave_test(schedules_test
-  SOURCES native/schedules_test.cc
+    json/batch_test.cc json/plain_json_test.cc native/schedules_test.cc
   DEPENDS conclave_api)
-
-conclave_test(ownership_test
-  SOURCES namespaces/intruder_test.cc namespaces/ownership_test.cc
-  DEPENDS conclave_api
-  BATCHED)
-
 conclave_test(teams_test
-  SOURCES namespaces/greedy_test.cc namespaces/neighbours_test.cc
-  DEPENDS conclave_api
-  BATCHED)
+  SOURCES admission/admission_test.cc admission/turns_test.cc namespaces/greedy_test.cc namespaces/intruder_test.cc
+    namespaces/limits_test.cc namespaces/move_calls_test.cc namespaces/move_steps_test.cc namespaces/namespace_calls_test.cc
+    namespaces/neighbours_test.cc namespaces/ownership_test.cc
+  DEPENDS conclave_api)

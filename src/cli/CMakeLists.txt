@@ -4,19 +4,16 @@ conclave_library(conclave_cli
     framework/config.cc framework/confirmation.cc framework/durations.cc process/keeper.cc
     framework/event_waiter.cc framework/failure.cc framework/files.cc framework/password.cc help/help_texts.cc output/json.cc
     output/table.cc process/guardian.cc process/process_table.cc process/supervisor.cc
-    framework/command_line.cc
+    framework/command_line.cc framework/segment_flag.cc
   DEPENDS conclave_base conclave_client conclave_env conclave_json conclave_net conclave_proto conclave_text CLI11::CLI11 Threads::Threads
-  LIGHTLY_OPTIMISED
-  BATCHED APART framework/command_line.cc)
+  LIGHTLY_OPTIMISED)
 # The load generator is fully optimised, because its speed is part of what it measures.
 conclave_library(conclave_load_generator
   SOURCES bench/bench.cc bench/bench_loads.cc bench/bench_queue.cc bench/bench_sessions.cc bench/histogram.cc
-  DEPENDS conclave_cli
-  BATCHED APART bench/bench.cc)
+  DEPENDS conclave_cli)
 conclave_test(cli_test
   SOURCES bench/histogram_test.cc cli_test.cc framework/config_test.cc process/process_test.cc
-  DEPENDS conclave_load_generator
-  BATCHED)
+  DEPENDS conclave_load_generator)
 if(CONCLAVE_TESTS)
   # Runs the tests in a terminal, which the child command must take and give back.
   add_test(NAME cli_test.in_a_terminal
@@ -42,15 +39,11 @@ conclave_library(conclave_commands
     restore/restore_queue.cc restore/restore_report.cc
     operate/may_stop.cc operate/zone_rules.cc calls/patient_caller.cc
     coordinate/schedule.cc coordinate/schedule_report.cc
-  DEPENDS conclave_cli conclave_diagnosis conclave_mover conclave_server conclave_wal ZLIB::ZLIB
+    history/history.cc history/history_output.cc history/local_zone.cc history/typed_times.cc
+  DEPENDS conclave_calendar conclave_cli conclave_diagnosis conclave_mover conclave_server conclave_timeline_proto conclave_wal ZLIB::ZLIB
   LIGHTLY_OPTIMISED
-  BATCHED PRIVATE_NAMES Arguments kRetryDelay print_table APART operate/status.cc coordinate/schedule.cc coordinate/schedule_report.cc)
-conclave_library(conclave_history_command
-  SOURCES history/history.cc history/history_output.cc history/local_zone.cc history/typed_times.cc
-  DEPENDS conclave_calendar conclave_cli conclave_timeline_proto
-  LIGHTLY_OPTIMISED)
-conclave_test(typed_times_test SOURCES history/typed_times_test.cc DEPENDS conclave_history_command)
-target_link_libraries(conclave_commands PUBLIC conclave_history_command)
+  PRIVATE_NAMES Arguments kRetryDelay print_table)
+conclave_test(typed_times_test SOURCES history/typed_times_test.cc DEPENDS conclave_commands)
 conclave_binary(conclave SOURCES main.cc DEPENDS conclave_commands conclave_load_generator conclave_allocator)
 conclave_link_optimised_first(conclave conclave)
 add_test(NAME conclave.inspect

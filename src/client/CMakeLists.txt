@@ -1,8 +1,7 @@
 # The session state machine has no IO, so that the simulator can run it too.
 conclave_library(conclave_session_core
   SOURCES core/observed_elections.cc core/owned_items.cc core/session_core.cc core/session_operations.cc
-  DEPENDS conclave_base conclave_native_proto
-  BATCHED)
+  DEPENDS conclave_base conclave_native_proto)
 target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/include)
 
 # The C++ client library. It is installed as one archive that includes its internal dependencies, with the headers
@@ -17,8 +16,7 @@ conclave_library(conclave_client
     callbacks/callback_thread.cc callbacks/stop_requests.cc
     keys/key_watch.cc keys/prefixes.cc transport/address_learner.cc transport/checked_channel.cc transport/server_list.cc
     session/watch_stream.cc session/side_calls.cc transport/history_check.cc work/schedule.cc
-  DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_ranges_proto conclave_session_core Threads::Threads
-  BATCHED)
+  DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_ranges_proto conclave_session_core Threads::Threads)
 target_include_directories(conclave_client PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/include)
 
 # A project that uses FetchContent gets the public headers, but neither our internal ones nor our warning flags.
@@ -59,5 +57,4 @@ install(FILES ${CMAKE_BINARY_DIR}/package/conclave-client.pc DESTINATION ${CMAKE
 
 conclave_test(client_test
   SOURCES administration_test.cc client_test.cc transport/address_learner_test.cc transport/cluster_choice_test.cc
-  DEPENDS conclave_client conclave_proto
-  BATCHED)
+  DEPENDS conclave_client conclave_proto)

@@ -4,14 +4,13 @@ conclave_library(conclave_keyspace
     common/key_set.cc store/key_tree.cc store/key_tree_search.cc keyspace.cc tables/namespace_count.cc tables/namespaces.cc store/pool.cc common/requests.cc snapshot.cc store/store.cc
     store/range_read.cc tables/tables.cc store/txn_read.cc commands/validate.cc watch/watch_hub.cc watch/watch_registry.cc watch/watch_stream.cc common/wire.cc commands/purpose.cc
   DEPENDS conclave_base conclave_proto
-  BATCHED PRIVATE_NAMES kFormatVersion)
+  PRIVATE_NAMES kFormatVersion)
 
 # The reference model and the random scripts that compare it with the implementation.
 conclave_library(conclave_keyspace_model
   SOURCES testing/comparison.cc testing/model.cc testing/model_validation.cc
     testing/scripts.cc
-  DEPENDS conclave_keyspace
-  BATCHED APART testing/scripts.cc)
+  DEPENDS conclave_keyspace)
 
 conclave_test(keyspace_model_test CPU_BOUND
   SOURCES model_test.cc
@@ -21,8 +20,7 @@ conclave_test(keyspace_model_test CPU_BOUND
 conclave_test(keyspace_test
   SOURCES interface_test.cc common/key_set_test.cc store/key_tree_test.cc keyspace_test.cc store/range_cost_test.cc common/requests_test.cc watch/watch_test.cc
     commands/purpose_test.cc tables/namespaces_test.cc
-  DEPENDS conclave_keyspace_model
-  BATCHED APART commands/purpose_test.cc tables/namespaces_test.cc)
+  DEPENDS conclave_keyspace_model)
 
 # Prints one number that every compiler and optimisation level must agree on.
 conclave_binary(keyspace_digest SOURCES testing/digest_main.cc DEPENDS conclave_keyspace_model)

@@ -11,8 +11,7 @@ conclave_library(conclave_net
     tcp/tcp_listener.cc tcp/unix_socket.cc tls/certificates.cc
     tcp/tcp.cc tls/tls.cc tls/tls_socket.cc
     http2/http2_server.cc grpc/status_reason.cc tls/renewable_tls.cc answer_budget.cc
-  DEPENDS conclave_base conclave_env
-  BATCHED PRIVATE_NAMES kAckTimeout APART http2/http2_server.cc answer_budget.cc)
+  DEPENDS conclave_base conclave_env)
 target_compile_definitions(conclave_net PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED)
 target_link_libraries(conclave_net PUBLIC ${NGHTTP2} Threads::Threads
                       PRIVATE OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB)
@@ -23,7 +22,7 @@ block()
   check_cxx_symbol_exists(nghttp2_option_set_stream_reset_rate_limit nghttp2/nghttp2.h CONCLAVE_NGHTTP2_LIMITS_RESETS)
 endblock()
 if(CONCLAVE_NGHTTP2_LIMITS_RESETS)
-  set_source_files_properties(http2/http2_server.cc PROPERTIES COMPILE_DEFINITIONS CONCLAVE_NGHTTP2_LIMITS_RESETS)
+  target_compile_definitions(conclave_net PRIVATE CONCLAVE_NGHTTP2_LIMITS_RESETS)
 endif()
 # Instrumented and not optimised, the tests that move megabytes would run into their time limits.
 if(CONCLAVE_SANITIZE)
@@ -36,7 +35,7 @@ conclave_test(net_test ${cpu_bound}
     peer/peer_links_test.cc server_test.cc tcp/address_test.cc tcp/dialer_test.cc tls/tls_test.cc grpc/status_reason_test.cc
     http/buffer_quota_test.cc
   DEPENDS conclave_net
-  BATCHED PRIVATE_NAMES Fields)
+  PRIVATE_NAMES Fields)
 # This one has a program of its own, because it replaces the system's lookup of names.
 conclave_test(endpoint_test SOURCES endpoint_test.cc DEPENDS conclave_net)
 if(TARGET endpoint_test)

@@ -16,27 +16,10 @@
 #include "base/ring.h"
 #include "raft/peer_set.h"
 #include "raft/persistent_state.h"
+#include "raft/status.h"
 #include "raft/step_context.h"
 
 namespace conclave::raft {
-
-struct Status {
-  Role role = Role::kFollower;
-  Term term;
-  NodeId leader;  // zero if no leader is known in this term
-  Position last;
-  LogIndex commit;
-  LogIndex durable;
-  Incarnation incarnation;
-  bool voter = false;  // whether the newest configuration lists this incarnation as a voter
-  // The reason why this server took a new identity at startup, or kCertain if it kept the old identity.
-  StateCertainty certainty = StateCertainty::kCertain;
-  bool identity_proven = false;  // a quorum confirmed that this server has lost no acknowledged data
-  bool has_gap = false;
-  bool transferring = false;
-  // True if so many voters have lost their data that the rest cannot form a quorum. Only `conclave recover` helps.
-  bool quorum_lost = false;
-};
 
 // The state of the fetch in progress.
 struct LogFetch {

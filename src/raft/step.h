@@ -21,6 +21,7 @@
 #include "base/entry.h"
 #include "base/time.h"
 #include "raft/message.h"
+#include "raft/status.h"
 
 namespace conclave::raft {
 
@@ -194,9 +195,6 @@ struct ChunkToStore {
   uint64_t total = 0;
   ByteView bytes;  // points into the input message
 };
-
-enum class Role : uint8_t { kFollower, kPreCandidate, kCandidate, kLeader };
-[[nodiscard]] std::string_view to_string(Role role);
 
 // The result of one step. The driver reuses one Output so that the vectors keep their capacity.
 struct Output {

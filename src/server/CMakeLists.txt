@@ -9,8 +9,7 @@ add_custom_command(OUTPUT ${console_source} DEPENDS ports/embed_console.cmake ${
 conclave_library(conclave_formation
   SOURCES formation/advice.cc formation/bootstrap.cc formation/first_revision.cc formation/formation.cc formation/generation.cc
     formation/presence.cc formation/restore_agreement.cc
-  DEPENDS conclave_base
-  BATCHED)
+  DEPENDS conclave_base)
 
 conclave_library(conclave_server
   SOURCES background_thread.cc cluster_formation.cc data/data_directory.cc data/formation_files.cc data/identity.cc data/local_storage.cc
@@ -28,7 +27,7 @@ conclave_library(conclave_server
     backup/backup_place.cc recovery/old_directory.cc
     ${console_source} build.cc log/log.cc
   DEPENDS conclave_api conclave_formation conclave_net conclave_node conclave_env conclave_proto
-  BATCHED APART ${console_source} build.cc log/log.cc)
+  APART build.cc)
 target_link_libraries(conclave_server PRIVATE conclave_json spdlog::spdlog)
 set(commit_header ${CMAKE_CURRENT_BINARY_DIR}/gen/server/commit.h)
 add_custom_target(conclave_commit BYPRODUCTS ${commit_header} VERBATIM
@@ -40,13 +39,11 @@ set_source_files_properties(build.cc PROPERTIES
 conclave_test(formation_test
   SOURCES formation/bootstrap_test.cc formation/first_revision_test.cc formation/generation_test.cc formation/presence_test.cc
     formation/restore_agreement_test.cc
-  DEPENDS conclave_formation
-  BATCHED APART formation/restore_agreement_test.cc)
+  DEPENDS conclave_formation)
 conclave_test(server_test
   SOURCES background_thread_test.cc data/data_directory_test.cc data/formation_files_test.cc data/identity_test.cc log/audit_test.cc
     log/log_test.cc memory/memory_test.cc monitoring/findings_test.cc monitoring/process_test.cc monitoring/status_exchange_test.cc
     data/storage_threads_test.cc monitoring/connection_limit_monitor_test.cc peers/address_frames_test.cc peers/round_trips_test.cc
     peers/unreachable_peers_test.cc plan_test.cc ports/client_urls_test.cc ports/descriptors_test.cc recovery/restore_test.cc
     data/slow_write_monitor_test.cc recovery/recover_test.cc
-  DEPENDS conclave_server
-  BATCHED APART data/slow_write_monitor_test.cc recovery/recover_test.cc)
+  DEPENDS conclave_server)

@@ -109,14 +109,16 @@ void ClusterFormation::reopen(ClusterId cluster, NodeId node) {
   is_prepared_alone_ = false;
   const RequestedIdentity claim{.identity = {.cluster = cluster, .node = node, .name = options_.name},
                                 .cluster = cluster};
-  storage_.reopen(options_.data, clock_, claim, [this, is_adopting](DirectoryContents contents) {
-    recovered_replica_ = storage_.take_recovered();
-    if (!is_adopting)
-      return with_client_port_([this, contents = std::move(contents)] { core_.on_reopened(loop_.now(), contents); });
-    has_recorded_peers_ = true;
-    peers_.on_identity_adopted();
-    core_.on_reopened(loop_.now(), std::move(contents));
-  });
+  storage_.reopen(options_.data, clock_, claim, options_.segment_bytes,
+                  [this, is_adopting](DirectoryContents contents) {
+                    recovered_replica_ = storage_.take_recovered();
+                    if (!is_adopting)
+                      return with_client_port_(
+                          [this, contents = std::move(contents)] { core_.on_reopened(loop_.now(), contents); });
+                    has_recorded_peers_ = true;
+                    peers_.on_identity_adopted();
+                    core_.on_reopened(loop_.now(), std::move(contents));
+                  });
 }
 
 void ClusterFormation::write_first_entry() {

@@ -12,6 +12,7 @@
 #include "net/tcp/address.h"
 #include "net/tls/tls.h"
 #include "timeline/limits.h"
+#include "wal/segment_size.h"
 
 namespace conclave::server {
 
@@ -77,6 +78,7 @@ struct ServerOptions {
   // How often idle watches get etcd's progress notifications. It is zero to disable them, or at least
   // kWatchProgressIntervalMin.
   Duration watch_progress_interval = std::chrono::minutes(10);
+  uint64_t segment_bytes = wal::kSegmentBytesDefault;  // of a new log
   uint64_t snapshot_threshold_bytes = uint64_t{64} << 20;
   // If not zero, this replaces the memory limit of the cgroup or the machine.
   uint64_t memory_limit_bytes = 0;

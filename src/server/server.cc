@@ -231,8 +231,9 @@ Status ServerProcess::open() {
 }
 
 Status ServerProcess::open_data() {
-  ASSIGN_OR_RETURN(DataDirectory data,
-                   open_data_directory(options_.data, clock_, requested_identity(options_, plan_, random_)));
+  ASSIGN_OR_RETURN(
+      DataDirectory data,
+      open_data_directory(options_.data, clock_, requested_identity(options_, plan_, random_), options_.segment_bytes));
   const DirectoryContents contents = data.contents();
   RETURN_IF_ERROR(check_restored_join(*data.disk, contents.voters, plan_.servers));
   storage_ =

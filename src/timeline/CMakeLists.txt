@@ -5,5 +5,4 @@ conclave_library(conclave_timeline
 
 conclave_test(timeline_test
   SOURCES merge_test.cc object_table_test.cc store_test.cc
-  DEPENDS conclave_timeline
-  BATCHED)
+  DEPENDS conclave_timeline)

@@ -10,7 +10,7 @@
 namespace conclave::wal {
 namespace {
 
-constexpr uint32_t kMagic = 0x68776c43;  // "Clwh" in ASCII
+constexpr uint32_t kHeadMagic = 0x68776c43;  // "Clwh" in ASCII
 constexpr uint8_t kFormatVersion = 1;
 constexpr size_t kSectorCountOffset = 42;  // the offset of BatchHead::sectors in the encoding
 constexpr uint8_t kBaseFlag = 1;
@@ -188,7 +188,7 @@ Change decode_change(ByteReader& reader) {
 void encode_head(const BatchHead& head, std::span<const GroupState* const> directory, uint32_t seed, std::string& out) {
   const size_t begin = out.size();
   ByteWriter writer(out);
-  writer.fixed(kMagic);
+  writer.fixed(kHeadMagic);
   writer.fixed(uint32_t{0});  // placeholder for the length
   writer.fixed(kFormatVersion);
   const unsigned flags = (head.is_segment_base ? kBaseFlag : 0U) | (head.full ? kAllGroupsFlag : 0U) |
@@ -219,7 +219,7 @@ void set_head_sectors(uint32_t sectors, uint32_t seed, std::string& encoded) {
 Result<uint32_t> decode_head_length(ByteView begin) {
   if (begin.size() < kHeadBytesMin ||
       // NOLINTNEXTLINE(bugprone-suspicious-stringview-data-usage): the size is checked just above
-      load_le<uint32_t>(begin.data()) != kMagic) {
+      load_le<uint32_t>(begin.data()) != kHeadMagic) {
     return fail(ErrorCode::kMalformed, "head: none here");
   }
   const auto bytes = load_le<uint32_t>(begin.data() + 4);

@@ -25,15 +25,10 @@
 #include "wal/manifest.h"
 #include "wal/replay.h"
 #include "wal/segment_maker.h"
+#include "wal/segment_size.h"
 #include "wal/write_path.h"
 
 namespace conclave::wal {
-
-// The default segment size is large enough that switching segments, which takes several syncs, is rare. It is small
-// enough that a spare segment can be created in about 100 ms.
-inline constexpr uint64_t kSegmentBytesDefault = uint64_t{64} << 20;
-// The minimum size that holds a segment's first batch and one more. Simulations use small segments to switch often.
-inline constexpr uint64_t kSegmentBytesMin = uint64_t{16} << 10;
 
 struct LogOptions {
   Owner owner;

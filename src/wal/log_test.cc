@@ -4,6 +4,7 @@
 
 #include <gtest/gtest.h>
 
+#include "base/limits.h"
 #include "env/posix/clock.h"
 #include "env/posix/disk.h"
 #include "env/testing/temporary_directory.h"
@@ -33,6 +34,23 @@ class LogTest : public testing::Test {
   const std::string path_ = directory_.path();
   std::unique_ptr<env::PosixDisk> disk_;
 };
+
+TEST_F(LogTest, SmallSegmentsHoldTheLargestEntriesAndKeepTheirSize) {
+  const std::string largest(kEntryBytesMax, 'x');
+  {
+    auto opened = Log::open(*disk_, {.owner = kOwner, .segment_bytes = kSegmentBytesSmall}).value();
+    for (uint64_t index = 1; index <= 2; ++index) {
+      Batch batch;
+      batch.append(kGroup, command(index, 1, largest));
+      batch.vote(kGroup, {.term = Term(1), .incarnation = Incarnation(1)});
+      batch.commit(kGroup, LogIndex(index), std::vector<DurableWatermark>(kWatermarksMax, {.node = NodeId(2)}));
+      ASSERT_TRUE(opened.log->write(batch));
+    }
+  }
+  auto opened = Log::open(*disk_, {.owner = kOwner}).value();
+  EXPECT_EQ(opened.log->segment_bytes(), kSegmentBytesSmall);
+  EXPECT_TRUE(opened.log->read(kGroup, LogIndex(2), LogIndex(2), 1).value().front().payload.view() == largest);
+}
 
 TEST_F(LogTest, WhatWasWrittenIsThereAgain) {
   {

@@ -1,13 +1,12 @@
 # The client library on real servers, and as it is installed.
 conclave_test(client_administration_test
   SOURCES access_test.cc administration_test.cc group_test.cc keys_test.cc periodic_test.cc pool_test.cc queue_test.cc
-  DEPENDS conclave_client conclave_server
-  BATCHED)
+  DEPENDS conclave_client conclave_server)
 conclave_test(client_settings_test SOURCES settings_vectors_test.cc DEPENDS conclave_cli)
-conclave_binary(client_holder SOURCES holder.cc DEPENDS conclave_client)
-conclave_binary(client_conformance_driver SOURCES conformance_driver.cc DEPENDS conclave_client)
-conclave_binary(client_each_call SOURCES each_call.cc DEPENDS conclave_client)
-conclave_binary(client_pool_service SOURCES pool_service.cc DEPENDS conclave_client)
+conclave_test_program(client_holder SOURCES holder.cc DEPENDS conclave_client)
+conclave_test_program(client_conformance_driver SOURCES conformance_driver.cc DEPENDS conclave_client)
+conclave_test_program(client_each_call SOURCES each_call.cc DEPENDS conclave_client)
+conclave_test_program(client_pool_service SOURCES pool_service.cc DEPENDS conclave_client)
 add_test(NAME client.pool_service
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/pool_service.py --conclave $<TARGET_FILE:conclave>
           --service $<TARGET_FILE:client_pool_service> --workers 4 --items 100 --kills 1 --rounds 1)
@@ -39,28 +38,29 @@ if(install_tests)
 endif()
 
 # The Python client. Under a sanitizer only the server is instrumented, and one run of the faults is enough for that.
-set(clients ${PROJECT_SOURCE_DIR}/clients)
+set(python_client ${PROJECT_SOURCE_DIR}/clients/python)
 set(interfaces threads)
 if(NOT CONCLAVE_SANITIZE)
   list(APPEND interfaces asyncio)
-  add_test(NAME python_client.pytest WORKING_DIRECTORY ${clients}/python
-    COMMAND ${PROJECT_SOURCE_DIR}/tools/python_tool.sh pytest -q tests --conclave=$<TARGET_FILE:conclave>)
-  list(APPEND python_tests python_client.pytest)
+  file(GLOB python_files CONFIGURE_DEPENDS RELATIVE ${python_client} ${python_client}/tests/test_*.py)
+  foreach(file IN LISTS python_files)
+    string(REGEX REPLACE "tests/test_(.*)\\.py" "python_client.pytest.\\1" test ${file})
+    add_test(NAME ${test} WORKING_DIRECTORY ${python_client}
+      COMMAND ${PROJECT_SOURCE_DIR}/tools/python_tool.sh pytest -q ${file} --conclave=$<TARGET_FILE:conclave>)
+    set_tests_properties(${test} PROPERTIES LABELS interop TIMEOUT 600 SKIP_RETURN_CODE 77 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+  endforeach()
 endif()
 foreach(interface ${interfaces})
-  add_test(NAME python_client.conformance.${interface} WORKING_DIRECTORY ${clients}/python
-    COMMAND /usr/bin/python3 ${clients}/conformance/runner.py --conclave $<TARGET_FILE:conclave>
-            --driver "env PYTHONPATH=src /usr/bin/python3 tests/driver.py ${interface}")
-  list(APPEND python_tests python_client.conformance.${interface})
+  conclave_conformance(python_client.conformance.${interface} "env PYTHONPATH=src /usr/bin/python3 tests/driver.py ${interface}"
+    WITHOUT Path Streams)
+  set(tests ${python_client.conformance.${interface}})
+  set_tests_properties(${tests} PROPERTIES WORKING_DIRECTORY ${python_client})
+  list(FILTER tests EXCLUDE REGEX "threads\\.Faults$|\\.Primitives$")
+  conclave_long_tests(${tests})
 endforeach()
-set_tests_properties(${python_tests} PROPERTIES LABELS interop COST 100 TIMEOUT 900 SKIP_RETURN_CODE 77
-  ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 
-add_test(NAME client.conformance
-  COMMAND /usr/bin/python3 ${clients}/conformance/runner.py --conclave $<TARGET_FILE:conclave>
-          --driver $<TARGET_FILE:client_conformance_driver>)
-set_tests_properties(client.conformance PROPERTIES LABELS interop COST 100 TIMEOUT 900 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
-conclave_long_tests(client.conformance PROGRAMS client_conformance_driver)
+conclave_conformance(client.conformance $<TARGET_FILE:client_conformance_driver> WITHOUT Outages Path Prefetch Proxies Refusals Streams)
+conclave_long_tests(${client.conformance} PROGRAMS client_conformance_driver)
 
 if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
   foreach(language Go Java)

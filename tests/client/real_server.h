@@ -22,7 +22,8 @@ class RealServer {
                                           .data = directory_.path() + "/data",
                                           .client_listen = {.port = 0},
                                           .peer_listen = server::Address{.port = 0},
-                                          .join = join});
+                                          .join = join,
+                                          .segment_bytes = wal::kSegmentBytesSmall});
     if (!started) throw std::runtime_error(started.error().message);
     server_ = std::move(*started);
     endpoint_ = "127.0.0.1:" + std::to_string(server_->info().client.port);

@@ -8,10 +8,10 @@
 namespace conclave::compat {
 namespace {
 
-const std::string kClaims = "2/claims.txt";
+const std::string kClaimsFile = "2/claims.txt";
 
 TEST(Claims, AreWrittenAsTheyWere) {
-  expect_golden_text(kClaims, "Values of a lock's claims: docs/internals/coordination.md",
+  expect_golden_text(kClaimsFile, "Values of a lock's claims: docs/internals/coordination.md",
                      {{"exclusive", coordination::encode_holder_limit(1)},
                       {"three", coordination::encode_holder_limit(3)},
                       {"thousand", coordination::encode_holder_limit(1000)},
@@ -19,7 +19,7 @@ TEST(Claims, AreWrittenAsTheyWere) {
 }
 
 TEST(Claims, WhatWasWrittenIsRead) {
-  const auto golden = read_golden_text(kClaims);
+  const auto golden = read_golden_text(kClaimsFile);
   coordination::FakeBackend backend;
   const auto allows = [&](const std::string& name) {
     backend.put("orders/a", {}, golden.at(name));

@@ -19,10 +19,10 @@ using sim::TraceDisk;
 using sim::TraceImage;
 
 constexpr std::string_view kData = "data";
-constexpr GroupId kGroup{1};
+constexpr GroupId kStoredGroup{1};
 const NodeId kSelf = node_id_of("n1");
-const wal::Owner kOwner{.cluster = ClusterId(0x1122334455667788), .node = kSelf};
-constexpr BootNumber kBoot{1'764'115'200'000};
+const wal::Owner kStoredOwner{.cluster = ClusterId(0x1122334455667788), .node = kSelf};
+constexpr BootNumber kStoredBoot{1'764'115'200'000};
 constexpr Term kVoteTerm{2};
 // The snapshot covers this many commands. The rest are only in the log.
 constexpr size_t kInSnapshot = 9;
@@ -39,7 +39,7 @@ Membership alone() {
 }
 
 node::StorageOptions options() {
-  return {.owner = kOwner, .segment_bytes = wal::kSegmentBytesMin, .compress_snapshots = false};
+  return {.owner = kStoredOwner, .segment_bytes = wal::kSegmentBytesMin, .compress_snapshots = false};
 }
 
 void work(node::Storage& storage, node::StorageJob job) {
@@ -58,17 +58,17 @@ Position command_at(size_t i) {
 TraceImage write_directory() {
   TraceDisk disk;
   StandingClock clock;
-  EXPECT_TRUE(
-      server::write_identity(disk, {.cluster = kOwner.cluster, .node = kOwner.node, .name = "n1", .boot = kBoot}));
+  EXPECT_TRUE(server::write_identity(
+      disk, {.cluster = kStoredOwner.cluster, .node = kStoredOwner.node, .name = "n1", .boot = kStoredBoot}));
   {
     auto opened = node::Storage::open(disk, clock, options()).value();
     node::Storage& storage = *opened.storage;
     uint64_t sequence = 0;
     const auto persist = [&](wal::Batch batch) {
       work(storage,
-           node::PersistJob{.group = kGroup, .sequence = WriteSequence(++sequence), .batch = std::move(batch)});
+           node::PersistJob{.group = kStoredGroup, .sequence = WriteSequence(++sequence), .batch = std::move(batch)});
     };
-    persist(node::Storage::bootstrap_batch(kGroup, kSelf, alone()));
+    persist(node::Storage::bootstrap_batch(kStoredGroup, kSelf, alone()));
     const std::vector<WrittenCommand> commands = written_commands();
     for (size_t i = 0; i < commands.size(); ++i) {
       if (i == kInSnapshot) {
@@ -79,23 +79,24 @@ TraceImage write_directory() {
         while (!reader.read(content)) {
         }
         const SnapshotMetadata metadata{.last = command_at(i - 1), .membership = alone()};
-        work(storage, node::SnapshotBeginJob{.group = kGroup, .metadata = metadata});
-        work(storage, node::SnapshotContentJob{.group = kGroup, .content = std::move(content), .last = true});
+        work(storage, node::SnapshotBeginJob{.group = kStoredGroup, .metadata = metadata});
+        work(storage, node::SnapshotContentJob{.group = kStoredGroup, .content = std::move(content), .last = true});
         wal::Batch batch;
-        batch.snapshot(kGroup, metadata);
-        batch.commit(kGroup, metadata.last.index, {});
-        batch.release(kGroup, kReleased);
+        batch.snapshot(kStoredGroup, metadata);
+        batch.commit(kStoredGroup, metadata.last.index, {});
+        batch.release(kStoredGroup, kReleased);
         persist(std::move(batch));
       }
       wal::Batch batch;
       batch.append(
-          kGroup,
+          kStoredGroup,
           {.index = command_at(i).index, .term = kTerm, .type = EntryType::kCommand, .payload = commands[i].bytes()});
       persist(std::move(batch));
     }
     wal::Batch batch;
-    batch.vote(kGroup, {.term = kVoteTerm, .candidate = kSelf, .incarnation = Incarnation(1)});
-    batch.append(kGroup, {.index = command_at(commands.size()).index, .term = kVoteTerm, .type = EntryType::kNoop});
+    batch.vote(kStoredGroup, {.term = kVoteTerm, .candidate = kSelf, .incarnation = Incarnation(1)});
+    batch.append(kStoredGroup,
+                 {.index = command_at(commands.size()).index, .term = kVoteTerm, .type = EntryType::kNoop});
     persist(std::move(batch));
     std::vector<node::StorageResult> results;
     while (storage.run_idle_work(true, results).value()) {
@@ -132,10 +133,10 @@ TEST(Directory, WhatWasWrittenIsOpened) {
   StandingClock clock;
   const auto identity = server::read_identity(disk);
   ASSERT_TRUE(identity) << identity.error().message;
-  EXPECT_EQ(identity->cluster, kOwner.cluster);
-  EXPECT_EQ(identity->node, kOwner.node);
+  EXPECT_EQ(identity->cluster, kStoredOwner.cluster);
+  EXPECT_EQ(identity->node, kStoredOwner.node);
   EXPECT_EQ(identity->name, "n1");
-  EXPECT_EQ(identity->boot, kBoot);
+  EXPECT_EQ(identity->boot, kStoredBoot);
 
   auto opened = node::Storage::open(disk, clock, options());
   ASSERT_TRUE(opened) << opened.error().message;
@@ -143,7 +144,7 @@ TEST(Directory, WhatWasWrittenIsOpened) {
   EXPECT_TRUE(opened->recovery.findings.empty());
   EXPECT_GT(opened->recovery.segments, 1U);
   ASSERT_EQ(opened->replicas.size(), 1U);
-  node::RecoveredReplica& found = opened->replicas.at(kGroup);
+  node::RecoveredReplica& found = opened->replicas.at(kStoredGroup);
   const RecoveredState& recovered = found.recovered;
   const size_t count = written_commands().size();
   EXPECT_EQ(recovered.certainty, StateCertainty::kCertain);

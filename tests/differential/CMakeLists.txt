@@ -1,10 +1,9 @@
 # The same random requests to us and to an etcd: Debian's (3.4), and a current one that tools/etcd builds. Skipped where it is
 # not there; the last line of its output then says why.
 find_package(nlohmann_json 3.11 REQUIRED)
-conclave_binary(differential
+conclave_test_program(differential
   SOURCES differences.cc differential.cc generator.cc http.cc streams.cc
-  DEPENDS conclave_base conclave_env conclave_net conclave_proto CLI11::CLI11 nlohmann_json::nlohmann_json
-  BATCHED)
+  DEPENDS conclave_base conclave_env conclave_net conclave_proto CLI11::CLI11 nlohmann_json::nlohmann_json)
 function(differential_test name etcd over requests)
   add_test(NAME ${name}
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/differential.py --conclave $<TARGET_FILE:conclave>

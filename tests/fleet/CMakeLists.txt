@@ -1,10 +1,10 @@
 # A mixed fleet on one name, on three real servers; killed, paused, without its leader. One minute.
-conclave_binary(fleet_native SOURCES native.cc DEPENDS conclave_client)
+conclave_test_program(fleet_native SOURCES native.cc DEPENDS conclave_client)
 add_test(NAME fleet.mixed
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/fleet_test.py --conclave $<TARGET_FILE:conclave>
           --native $<TARGET_FILE:fleet_native> --build ${CMAKE_BINARY_DIR}/interop)
 # Ten thousand cancels, time limits and clients that vanish.
-conclave_binary(fleet_cancels SOURCES cancels.cc DEPENDS conclave_session_core conclave_net conclave_proto)
+conclave_test_program(fleet_cancels SOURCES cancels.cc DEPENDS conclave_session_core conclave_net conclave_proto)
 add_test(NAME fleet.cancels
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/cancels_test.py --conclave $<TARGET_FILE:conclave>
           --cancels $<TARGET_FILE:fleet_cancels>)
@@ -17,7 +17,7 @@ conclave_long_tests(fleet.mixed fleet.cancels PROGRAMS fleet_native fleet_cancel
 if(CONCLAVE_SANITIZE OR CONCLAVE_FUZZ)
   return()
 endif()
-conclave_binary(fleet_languages_worker SOURCES languages_worker.cc DEPENDS conclave_client)
+conclave_test_program(fleet_languages_worker SOURCES languages_worker.cc DEPENDS conclave_client)
 add_test(NAME fleet.languages
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/languages_test.py --conclave $<TARGET_FILE:conclave>
           --native $<TARGET_FILE:fleet_languages_worker> --build ${CMAKE_CURRENT_BINARY_DIR})

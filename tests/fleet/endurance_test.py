@@ -22,7 +22,7 @@ from fenced_resource import Resource, serving
 from languages_test import LIMIT, SICKNESSES, Fleet, Worker, command_of, surely
 
 import conclave
-from harness import HOST, ROOT, SKIPPED, cluster, current_go
+from harness import HOST, ROOT, SKIPPED, cluster, current_go, use_full_size_servers
 
 FAULTS = ("burst", "pause", "executor", "blocked", "partition", "throwing")
 # The benchmark of leases is left out. Each new leader restarts its leases, so with so many faults they would pile up as live data.
@@ -184,4 +184,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    use_full_size_servers()
     sys.exit(main())

@@ -4,7 +4,6 @@ import json
 import os
 import pathlib
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -23,11 +22,17 @@ class Library(unittest.TestCase):
     def test_its_own_tests_pass_under_the_race_detector(self):
         go(CLIENT, "test", "-race", "-count=1", "./...", CONCLAVE_BINARY=os.path.abspath(suite.OPTIONS.conclave))
 
-    def test_vet_and_staticcheck_find_nothing(self):
+    def test_vet_finds_nothing(self):
+        for module in CLIENT, CLIENT / "gocronlock":
+            go(module, "vet", "./...")
+
+
+class SlowBuilds(unittest.TestCase):
+    def test_staticcheck_finds_nothing(self):
+        require(HERE)
         with tempfile.TemporaryDirectory() as directory:
             go(HERE, "build", "-o", directory, "honnef.co/go/tools/cmd/staticcheck")
             for module in CLIENT, CLIENT / "gocronlock":
-                go(module, "vet", "./...")
                 subprocess.run([f"{directory}/staticcheck", "./..."], cwd=module, env=environment(HERE), check=True, timeout=1200)
 
     def test_it_compiles_for_other_systems(self):
@@ -83,21 +88,6 @@ class NewProject(unittest.TestCase):
             self.assertIn(f"conclave.example/conclave {version}\n", pathlib.Path(found["GoMod"]).read_text())
 
 
-class Conformance(unittest.TestCase):
-    def test_the_whole_suite_passes_under_the_race_detector(self):
-        self.run_suite()
-
-    def test_a_part_passes_on_the_fall_back(self):
-        """`make streams` runs the rest."""
-        self.run_suite("--only-http1", "Path", "Primitives", "Keys")
-
-    def run_suite(self, *arguments):
-        with tempfile.TemporaryDirectory() as directory:
-            go(CLIENT, "build", "-race", "-o", directory, "./internal/driver")
-            subprocess.run([sys.executable, ROOT / "clients/conformance/runner.py", "--conclave", suite.OPTIONS.conclave, "--driver",
-                            shlex.join(["env", "GORACE=atexit_sleep_ms=0", f"{directory}/driver"]), *arguments], check=True)
-
-
 if __name__ == "__main__":
-    require(HERE, CLIENT / "gocronlock")
+    require(CLIENT / "gocronlock")
     suite.main()

@@ -209,7 +209,7 @@ class Cluster:
         self.binary = str(binary)
         self._temporary = directory is None
         if directory is None:
-            self.directory = pathlib.Path(tempfile.mkdtemp(prefix=f"conclave-test-{system}-", dir=os.environ.get("TEST_CLUSTERS_IN")))
+            self.directory = pathlib.Path(tempfile.mkdtemp(prefix=f"conclave-test-{system}-"))
         else:
             self.directory = pathlib.Path(directory)
             shutil.rmtree(self.directory, ignore_errors=True)

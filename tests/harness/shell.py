@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 import unittest
 
-from harness import GIVEN_ADDRESSES_ONLY, cluster, wait
+from harness import GIVEN_ADDRESSES_ONLY, SMALL_SERVERS, cluster, wait
 from harness.calls import encoded
 from harness.child import Child, Terminal
 from harness.codes import OK
@@ -30,7 +30,7 @@ class Shell(unittest.TestCase):
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="conclave-test-commands-"))
         self.addCleanup(shutil.rmtree, self.directory, ignore_errors=True)
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith(("CONCLAVE_", "ETCD"))}
-        self.environment |= GIVEN_ADDRESSES_ONLY
+        self.environment |= GIVEN_ADDRESSES_ONLY | SMALL_SERVERS
         self.environment["PATH"] = f"{os.path.dirname(CONCLAVE)}:{os.environ['PATH']}"
         # Nothing listens there, so no test can reach a cluster at the default port by mistake.
         self.environment["CONCLAVE_ENDPOINTS"] = "127.0.0.1:1"

@@ -17,7 +17,7 @@ import sys
 import threading
 import time
 
-from harness import cluster
+from harness import cluster, use_full_size_servers
 from harness.child import popen
 from harness.wait import Timeout, wait_until
 
@@ -269,4 +269,5 @@ def main():
 
 
 if __name__ == "__main__":
+    use_full_size_servers()
     main()

@@ -29,7 +29,7 @@ import time
 
 import lists
 
-from harness import HOST, ROOT, cluster
+from harness import HOST, ROOT, cluster, use_full_size_servers
 from harness.calls import call, metrics
 from harness.child import running
 from harness.wait import Timeout, wait_until
@@ -301,4 +301,5 @@ def main():
 
 
 if __name__ == "__main__":
+    use_full_size_servers()
     main()

@@ -24,7 +24,7 @@ import time
 
 from loads import LEAD_SECONDS, VALUE_BYTES, Failure, Servers, metric, require, result_of
 
-from harness import HOST, ROOT
+from harness import HOST, ROOT, use_full_size_servers
 from harness.calls import encoded
 from harness.wait import Timeout, wait_until
 
@@ -238,4 +238,5 @@ def main():
 
 
 if __name__ == "__main__":
+    use_full_size_servers()
     main()

@@ -111,9 +111,13 @@ set_tests_properties(${interop_tests} PROPERTIES LABELS interop TIMEOUT 600
 # The test is skipped if the npm packages are missing and cannot be downloaded.
 set_tests_properties(interop.node.1 interop.node.1.tls interop.node.3 interop.node.3.tls PROPERTIES SKIP_RETURN_CODE 77)
 set_tests_properties(interop.conclave PROPERTIES COST 70)
+
+# CI runs each client against one plain server, and against three with TLS. The other two variants are nightly, and so is
+# gRPC's client, which takes long to compile.
+set(nightly_tests ${interop_tests} ${long_tests})
+list(REMOVE_DUPLICATES nightly_tests)
+list(FILTER nightly_tests INCLUDE REGEX "^interop\\.grpc|\\.(OneServerTls|ThreeServers|LeaderKilled|1\\.tls|3)$")
+list(REMOVE_ITEM long_tests ${nightly_tests})
 # `etcdctl check perf` takes a minute.
-set(grpc_tests ${long_tests})
-list(FILTER grpc_tests INCLUDE REGEX "^interop\\.grpc")
-list(FILTER long_tests EXCLUDE REGEX "^interop\\.grpc")
 conclave_long_tests(${long_tests} interop.etcdctl.Checks)
-conclave_nightly_tests(${grpc_tests} PROGRAMS ${grpc_programs})
+conclave_nightly_tests(${nightly_tests} PROGRAMS ${grpc_programs})

@@ -34,7 +34,7 @@ func NewTestConfig(testing.TB) *embed.Config {
 // arguments is the command line that means the same to Conclave.
 func arguments(t testing.TB, config *embed.Config) []string {
 	list := []string{"start", "--data", t.TempDir(), "--client-listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0",
-		"--log-level", "error"}
+		"--log-level", "error", "--log-segment-mib", "9"}
 	if config != nil && config.WatchProgressNotifyInterval != embed.NewConfig().WatchProgressNotifyInterval {
 		list = append(list, "--watch-progress-notify-interval", config.WatchProgressNotifyInterval.String())
 	}

@@ -18,7 +18,7 @@ import time
 import page as pages
 from terminal import Terminal
 
-from harness import ROOT, cluster, current_go
+from harness import ROOT, SMALL_SERVERS, cluster, current_go
 
 COMMAND_LIMIT = 900
 WAIT_LIMIT = 60
@@ -59,7 +59,7 @@ def python_with_packages():
 def environment(path):
     inherited = {name: value for name, value in os.environ.items()
                  if not name.startswith(("CONCLAVE_", "ETCDCTL_")) and not name.lower().endswith("_proxy")}
-    return {**inherited, "PATH": path, "LC_ALL": "C.UTF-8",
+    return {**inherited, **SMALL_SERVERS, "PATH": path, "LC_ALL": "C.UTF-8",
             "PYTHONPATH": str(ROOT / "clients/python/src"), "PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1"}
 
 

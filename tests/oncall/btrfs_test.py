@@ -13,7 +13,7 @@ import shutil
 import subprocess
 import sys
 
-from harness import SKIPPED, suite
+from harness import SKIPPED, suite, use_full_size_servers
 from harness.operator_tools import Operator
 from harness.wait import wait_until
 
@@ -71,6 +71,7 @@ class FullBtrfs(Operator):
 
 
 if __name__ == "__main__":
+    use_full_size_servers()
     has_tools = shutil.which("mkfs.btrfs") and pathlib.Path("/dev/loop-control").exists()
     if not has_tools or os.geteuid() != 0 or ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS) != 0:
         print("SKIPPED: a btrfs disk of its own needs root, loop devices and btrfs-progs")

@@ -15,7 +15,7 @@ import time
 
 from sick_voter import BesideASickVoter
 
-from harness import SKIPPED, suite
+from harness import SKIPPED, suite, use_full_size_servers
 from harness.calls import fetch
 from harness.wait import wait_until
 
@@ -120,6 +120,7 @@ class FullDisk(BesideASickVoter):
 
 
 if __name__ == "__main__":
+    use_full_size_servers()
     if os.geteuid() != 0 or ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS) != 0:
         print("SKIPPED: disks of its own need root")
         sys.exit(SKIPPED)

@@ -22,12 +22,12 @@ using sim::TraceDisk;
 using sim::TraceImage;
 
 const Owner kOwner{.cluster = ClusterId(7), .node = NodeId(3)};
-const GroupId kGroup(1);
-constexpr uint64_t kSegmentBytes = uint64_t{32} << 10;
-constexpr uint64_t kBlocks = kSegmentBytes / kBlockBytes;
+const GroupId kReuseGroup(1);
+constexpr uint64_t kReuseSegmentBytes = uint64_t{32} << 10;
+constexpr uint64_t kBlocks = kReuseSegmentBytes / kBlockBytes;
 
-LogOptions options() {
-  return {.owner = kOwner, .segment_bytes = kSegmentBytes};
+LogOptions reuse_options() {
+  return {.owner = kOwner, .segment_bytes = kReuseSegmentBytes};
 }
 
 Entry command(uint64_t index, uint64_t term) {
@@ -64,14 +64,14 @@ TEST(Reuse, NoBatchNumberComesTwice) {
   uint64_t batches = 0;
   Batch batch;
   for (uint64_t life = 0; life < 40; ++life) {
-    auto opened = Log::open(disk, options()).value();
+    auto opened = Log::open(disk, reuse_options()).value();
     for (uint64_t i = 0; i <= life % (2 * kBlocks + 3); ++i) {
       while (opened.log->maintain_spare_segments().value()) {
       }
       const TraceImage before = disk.current();
       batch.clear();
-      batch.append(kGroup, command(++index, 1));
-      if (index > 3) batch.release(kGroup, LogIndex(index - 3));
+      batch.append(kReuseGroup, command(++index, 1));
+      if (index > 3) batch.release(kReuseGroup, LogIndex(index - 3));
       ASSERT_TRUE(opened.log->write(batch));
       const std::vector<uint64_t> numbers = numbers_written(before, disk.current());
       ASSERT_EQ(numbers.size(), kSectorsPerBlock);
@@ -93,23 +93,23 @@ TEST(Reuse, WhatAnEarlierUseLeftAttestsNothing) {
     Batch batch;
     const auto write = [&](Log& log, bool release) {
       batch.clear();
-      batch.append(kGroup, command(++index, 1));
-      if (release) batch.release(kGroup, LogIndex(index));
+      batch.append(kReuseGroup, command(++index, 1));
+      if (release) batch.release(kReuseGroup, LogIndex(index));
       ASSERT_TRUE(log.write(batch));
     };
     {
-      auto opened = Log::open(disk, options()).value();
+      auto opened = Log::open(disk, reuse_options()).value();
       for (uint64_t i = 0; i < kBlocks; ++i) write(*opened.log, false);
       ASSERT_EQ(opened.log->space().live_segments, 1U);
     }
     for (uint64_t i = 0; i < starts; ++i) {
-      auto opened = Log::open(disk, options()).value();
+      auto opened = Log::open(disk, reuse_options()).value();
       write(*opened.log, true);
       // Recycle the full segment so that the next start uses it.
       while (opened.log->maintain_spare_segments().value()) {
       }
     }
-    auto log = Log::open(disk, options()).value().log;
+    auto log = Log::open(disk, reuse_options()).value().log;
     for (uint64_t i = 0; i < 4 * kBlocks; ++i) {
       TraceImage torn;
       disk.set_hook([&](std::string_view call) {
@@ -122,7 +122,7 @@ TEST(Reuse, WhatAnEarlierUseLeftAttestsNothing) {
       write(*log, true);
       disk.set_hook({});
       TraceDisk after(torn);
-      const auto opened = Log::open(after, options());
+      const auto opened = Log::open(after, reuse_options());
       ASSERT_TRUE(opened) << opened.error().message;
       ASSERT_TRUE(opened->recovery.holes.empty()) << starts << " starts, batch " << i;
       ASSERT_FALSE(opened->recovery.may_have_lost_groups) << starts << " starts, batch " << i;
@@ -144,7 +144,7 @@ TEST(Reuse, AVoteOutlivesTheSegmentsItWasWrittenIn) {
   const auto check = [&](const TraceImage& image, std::string_view call) {
     ++crashes;
     TraceDisk after(image);
-    const auto opened = Log::open(after, options());
+    const auto opened = Log::open(after, reuse_options());
     ASSERT_TRUE(opened) << call << ": " << opened.error().message;
     if (acknowledged == 0 && opened->recovery.groups.empty()) return;
     ASSERT_EQ(opened->recovery.groups.size(), 1U) << call << " of term " << in_flight;
@@ -168,14 +168,14 @@ TEST(Reuse, AVoteOutlivesTheSegmentsItWasWrittenIn) {
   for (uint64_t term = 1; term <= 6 * kBlocks && !HasFatalFailure(); ++term) {
     if (log == nullptr || term % 21 == 0) {
       log.reset();
-      log = Log::open(disk, options()).value().log;
+      log = Log::open(disk, reuse_options()).value().log;
     }
     if (term % 3 == 0) {
       ASSERT_TRUE(log->maintain_spare_segments());
     }
     in_flight = term;
     batch.clear();
-    batch.vote(kGroup, vote_of(term));
+    batch.vote(kReuseGroup, vote_of(term));
     ASSERT_TRUE(log->write(batch));
     acknowledged = term;
     const Manifest manifest = decode_manifest(disk.current().files.at("wal/manifest-a")).value();
@@ -198,16 +198,16 @@ TEST(Reuse, ASegmentStaysWhileTheBaseBehindItCannotBeRead) {
   TraceDisk disk;
   Batch batch;
   {
-    auto opened = Log::open(disk, options()).value();
-    batch.install(kGroup, mark);
-    batch.vote(kGroup, vote_of(1));
+    auto opened = Log::open(disk, reuse_options()).value();
+    batch.install(kReuseGroup, mark);
+    batch.vote(kReuseGroup, vote_of(1));
     ASSERT_TRUE(opened.log->write(batch));
   }
   {
-    auto opened = Log::open(disk, options()).value();
+    auto opened = Log::open(disk, reuse_options()).value();
     for (uint64_t term = 2; term <= 3; ++term) {
       batch.clear();
-      batch.vote(kGroup, vote_of(term));
+      batch.vote(kReuseGroup, vote_of(term));
       ASSERT_TRUE(opened.log->write(batch));
     }
   }
@@ -226,7 +226,7 @@ TEST(Reuse, ASegmentStaysWhileTheBaseBehindItCannotBeRead) {
     EXPECT_EQ(group.snapshot.membership, mark.membership);
   };
   {
-    auto opened = Log::open(rotten, options()).value();
+    auto opened = Log::open(rotten, reuse_options()).value();
     expect_all(opened.recovery);
     EXPECT_FALSE(opened.recovery.findings.empty());
     while (opened.log->maintain_spare_segments().value()) {
@@ -234,17 +234,17 @@ TEST(Reuse, ASegmentStaysWhileTheBaseBehindItCannotBeRead) {
     EXPECT_EQ(opened.log->space().live_segments, 3U);
   }
   {
-    auto opened = Log::open(rotten, options()).value();
+    auto opened = Log::open(rotten, reuse_options()).value();
     expect_all(opened.recovery);
     // The new base batch repeats the membership, so the old segments can be released.
     for (uint64_t i = 0; i <= kBlocks; ++i) {
       batch.clear();
-      batch.vote(kGroup, vote_of(3));
+      batch.vote(kReuseGroup, vote_of(3));
       ASSERT_TRUE(opened.log->write(batch));
     }
     EXPECT_EQ(opened.log->space().live_segments, 2U);
   }
-  expect_all(Log::open(rotten, options()).value().recovery);
+  expect_all(Log::open(rotten, reuse_options()).value().recovery);
 }
 
 }  // namespace

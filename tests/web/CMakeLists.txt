@@ -7,6 +7,7 @@ add_test(NAME web.console_server
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/console_server_test.py --conclave $<TARGET_FILE:conclave>)
 set_tests_properties(web.clients web.browser web.console_server PROPERTIES LABELS interop TIMEOUT 600 SKIP_RETURN_CODE 77
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+set_tests_properties(web.browser PROPERTIES PROCESSORS 3 RESOURCE_LOCK browser COST 300)
 set(json_http2 /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/json_http2.py --conclave $<TARGET_FILE:conclave>
   --driver $<TARGET_FILE:differential>)
 add_test(NAME web.json_http2.short COMMAND ${json_http2} --requests 5000)

@@ -6,7 +6,7 @@
 //	}
 //
 // The server is the program that CONCLAVE_BINARY names, or else `conclave` on the PATH. It listens on free ports of
-// loopback, and keeps 256 MiB in the directory for temporary files.
+// loopback, and starts with 36 MiB in the directory for temporary files.
 package conclavetest
 
 import (
@@ -73,6 +73,8 @@ func (s *Server) start() error {
 	s.process.Stderr = log
 	// These would be taken for flags.
 	s.process.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "CONCLAVE_") })
+	// Older servers ignore this variable, but would refuse its flag.
+	s.process.Env = append(s.process.Env, "CONCLAVE_LOG_SEGMENT_MIB=9")
 	endWithParent(s.process)
 	output, err := s.process.StdoutPipe()
 	if err != nil {

@@ -5,7 +5,7 @@ from support import LIMIT, ROOT, Site
 
 import conclave
 from conclave._log import log
-from harness import GIVEN_ADDRESSES_ONLY, cluster
+from harness import GIVEN_ADDRESSES_ONLY, SMALL_SERVERS, cluster
 from harness.proxy import Proxy
 
 
@@ -16,7 +16,7 @@ def pytest_addoption(parser):
 @pytest.fixture(autouse=True)
 def clean_environment_and_log(monkeypatch, caplog):
     for variable in [name for name in os.environ if name.startswith("CONCLAVE_")]:
-        if variable not in GIVEN_ADDRESSES_ONLY:
+        if variable not in GIVEN_ADDRESSES_ONLY | SMALL_SERVERS:
             monkeypatch.delenv(variable)
     yield
     log.flush(LIMIT)

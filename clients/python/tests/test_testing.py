@@ -35,6 +35,12 @@ def test_it_serves_until_it_is_stopped(tmp_path):
             server.connect(timeout=0.2).get("k")
 
 
+def test_it_is_small_and_takes_a_large_value(tmp_path):
+    with Server() as server:
+        server.connect().put("k", "v" * 1_500_000)
+        assert {path.stat().st_size for path in tmp_path.glob("*/data/wal/segment-????????")} == {9 << 20}
+
+
 def test_a_test_that_is_killed_leaves_nothing(tmp_path):
     program = "import os, conclave.testing as t; s = t.Server(); print(len(os.listdir(os.environ['TMPDIR'])), flush=True); os._exit(0)"
     assert run_python(program, {}) == "1\n"

@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/base64.h"
 #include "conclave/v1/auth.pb.h"
+#include "conclave/v1/session.pb.h"
 #include "etcd/rpc.pb.h"
 
 namespace conclave::api {

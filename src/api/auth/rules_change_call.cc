@@ -1,5 +1,7 @@
 #include "api/auth/rules_change_call.h"
 
+#include "node/replica.h"
+
 namespace conclave::api {
 namespace {
 

@@ -11,7 +11,9 @@
 #include "api/gate/needs.h"
 #include "base/assert.h"
 #include "base/mark.h"
+#include "conclave/v1/session.pb.h"
 #include "keyspace/commands/purpose.h"
+#include "node/replica.h"
 
 namespace conclave::api {
 namespace {

@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "base/mark.h"
 #include "keyspace/common/wire.h"
+#include "node/replica.h"
 
 namespace conclave::api {
 namespace {
@@ -37,6 +38,16 @@ Context::Context(ServiceOptions options, node::Replica& replica, env::Clock& clo
 }
 
 Context::~Context() = default;
+
+keyspace::Keyspace& Context::keyspace() {
+  return replica_.keyspace();
+}
+
+bool Context::is_learner() const {
+  const Member* own = replica_.raft().membership().find(options_.self);
+  return own != nullptr && (own->role == MemberRole::kLearner || own->role == MemberRole::kPromotable) &&
+         !replica_.is_serving_replica(options_.self);
+}
 
 Instant Context::cut_off_at() const {
   if (role_tracker_.has_leader()) return kNever;

@@ -35,7 +35,7 @@
 #include "keyspace/commands/internal_command.h"
 #include "keyspace/keyspace.h"
 #include "net/grpc/grpc.h"
-#include "node/replica.h"
+#include "node/common/replica_types.h"
 
 namespace conclave::api {
 
@@ -57,7 +57,7 @@ class Context {
   [[nodiscard]] int64_t wall_milliseconds() { return clock_.wall_milliseconds(); }
   [[nodiscard]] const node::Replica& replica() const { return replica_; }
   [[nodiscard]] node::Replica& mutable_replica() { return replica_; }
-  [[nodiscard]] keyspace::Keyspace& keyspace() { return replica_.keyspace(); }
+  [[nodiscard]] keyspace::Keyspace& keyspace();
   [[nodiscard]] ReplicaRequests& requests() { return requests_; }
   [[nodiscard]] RoleTracker& role() { return role_tracker_; }
   [[nodiscard]] const RoleTracker& role() const { return role_tracker_; }
@@ -67,11 +67,7 @@ class Context {
   // Returns whether this server has peers and stood still until a moment ago, so that it may not know yet that it lags.
   [[nodiscard]] bool was_just_paused(Instant now) const { return now < paused_until_ || ends_pause(now); }
   // As in etcd, a learner serves only a few kinds of requests.
-  [[nodiscard]] bool is_learner() const {
-    const Member* own = replica_.raft().membership().find(options_.self);
-    return own != nullptr && (own->role == MemberRole::kLearner || own->role == MemberRole::kPromotable) &&
-           !replica_.is_serving_replica(options_.self);
-  }
+  [[nodiscard]] bool is_learner() const;
   [[nodiscard]] Metrics& metrics() { return metrics_; }
   [[nodiscard]] StreamPump& streams() { return stream_pump_; }
   [[nodiscard]] coordination::Ages& ages() { return ages_; }

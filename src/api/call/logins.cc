@@ -8,19 +8,18 @@
 namespace conclave::api {
 namespace {
 
-using std::chrono::seconds;
 
 // Limits wrong passwords to 15 per second, even if the hashes are cheap to verify.
-constexpr Duration kGuessInterval = Duration(seconds(1)) / 15;
-constexpr Duration kInitialPenaltyDelay = seconds(1);
-constexpr Duration kPenaltyDelayMax = seconds(30);
+constexpr Duration kGuessInterval = Duration(std::chrono::seconds(1)) / 15;
+constexpr Duration kInitialPenaltyDelay = std::chrono::seconds(1);
+constexpr Duration kPenaltyDelayMax = std::chrono::seconds(30);
 // A penalty is reset after this long without a wrong password.
 constexpr Duration kPenaltyResetTime = std::chrono::minutes(10);
 
 // A host that fails a login while this many of its attempts are queued is probably guessing user names. All its
 // attempts are then paused to free the CPU for others.
 constexpr size_t kFloodThresholdAttempts = 16;
-constexpr Duration kFloodPause = seconds(2);
+constexpr Duration kFloodPause = std::chrono::seconds(2);
 // A pause for a whole host is stored under this user name. It is not valid UTF-8, so no real user has it.
 constexpr std::string_view kAnyUser = "\xff";
 

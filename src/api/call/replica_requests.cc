@@ -1,6 +1,9 @@
 #include "api/call/replica_requests.h"
 
+#include <utility>
+
 #include "base/assert.h"
+#include "node/replica.h"
 
 namespace conclave::api {
 
@@ -82,6 +85,34 @@ void ReplicaRequests::write(node::RequestId request_id, const Permit& permit,
   std::string body;
   keyspace::encode(command, body);
   write(request_id, permit, {.kind = keyspace::CommandKind::kInternal}, body);
+}
+
+void ReplicaRequests::read(node::RequestId request_id) {
+  replica_.read(clock_.now(), request_id);
+}
+
+void ReplicaRequests::read_local(node::RequestId request_id) {
+  replica_.read_local(clock_.now(), request_id);
+}
+
+void ReplicaRequests::read_at_least(node::RequestId request_id, Revision revision) {
+  replica_.read_at_least(clock_.now(), request_id, revision);
+}
+
+void ReplicaRequests::keep_alive(node::RequestId request_id, std::vector<LeaseId> leases) {
+  replica_.keep_alive(clock_.now(), request_id, std::move(leases));
+}
+
+void ReplicaRequests::lease_time_to_live(node::RequestId request_id, LeaseId lease) {
+  replica_.lease_time_to_live(clock_.now(), request_id, lease);
+}
+
+void ReplicaRequests::change_members(node::RequestId request_id, const node::MemberChange& change) {
+  replica_.change_members(clock_.now(), request_id, change);
+}
+
+void ReplicaRequests::send(uint64_t request_id, const keyspace::CommandHeader& header, ByteView body) {
+  replica_.write(clock_.now(), request_id, header, body);
 }
 
 }  // namespace conclave::api

@@ -4,13 +4,12 @@
 
 #include <cstdint>
 #include <span>
-#include <utility>
 #include <vector>
 #include "api/admission/fair_writes.h"
 #include "api/gate/gate.h"
 #include "env/clock.h"
 #include "keyspace/commands/internal_command.h"
-#include "node/replica.h"
+#include "node/common/replica_types.h"
 
 namespace conclave::api {
 
@@ -51,20 +50,12 @@ class ReplicaRequests final : private FairWrites::Sink {
   }
   [[nodiscard]] FairWrites& fair_writes() { return fair_writes_; }
   [[nodiscard]] Instant next_deadline() const { return fair_writes_.next_deadline(); }
-  void read(node::RequestId request_id) { replica_.read(clock_.now(), request_id); }
-  void read_local(node::RequestId request_id) { replica_.read_local(clock_.now(), request_id); }
-  void read_at_least(node::RequestId request_id, Revision revision) {
-    replica_.read_at_least(clock_.now(), request_id, revision);
-  }
-  void keep_alive(node::RequestId request_id, std::vector<LeaseId> leases) {
-    replica_.keep_alive(clock_.now(), request_id, std::move(leases));
-  }
-  void lease_time_to_live(node::RequestId request_id, LeaseId lease) {
-    replica_.lease_time_to_live(clock_.now(), request_id, lease);
-  }
-  void change_members(node::RequestId request_id, const node::MemberChange& change) {
-    replica_.change_members(clock_.now(), request_id, change);
-  }
+  void read(node::RequestId request_id);
+  void read_local(node::RequestId request_id);
+  void read_at_least(node::RequestId request_id, Revision revision);
+  void keep_alive(node::RequestId request_id, std::vector<LeaseId> leases);
+  void lease_time_to_live(node::RequestId request_id, LeaseId lease);
+  void change_members(node::RequestId request_id, const node::MemberChange& change);
 
  private:
   struct Slot {
@@ -73,9 +64,7 @@ class ReplicaRequests final : private FairWrites::Sink {
     bool is_access_checked = false;  // the write's permit came from an access check
   };
 
-  void send(uint64_t request_id, const keyspace::CommandHeader& header, ByteView body) override {
-    replica_.write(clock_.now(), request_id, header, body);
-  }
+  void send(uint64_t request_id, const keyspace::CommandHeader& header, ByteView body) override;
   void refuse(uint64_t request_id, keyspace::ErrorId error) override;
   [[nodiscard]] bool is_wanted(uint64_t request_id) const override {
     return slots_[static_cast<uint32_t>(request_id)].generation == request_id >> 32;

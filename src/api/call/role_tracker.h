@@ -4,7 +4,7 @@
 #include "api/call/listeners.h"
 #include "api/common/metrics.h"
 #include "base/time.h"
-#include "node/replica.h"
+#include "node/common/replica_types.h"
 
 namespace conclave::api {
 

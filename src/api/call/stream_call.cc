@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/mark.h"
+#include "node/replica.h"
 
 namespace conclave::api {
 namespace {

@@ -10,6 +10,7 @@
 
 #include "api/call/context.h"
 #include "etcd/rpc.pb.h"
+#include "node/replica.h"
 
 namespace conclave::api {
 

@@ -5,11 +5,11 @@
 namespace conclave::api {
 namespace {
 
-class ClusterStatusCall final : public net::CallHandler {
+class EarlyStatusCall final : public net::CallHandler {
  public:
-  ClusterStatusCall(net::ServerCall& wire, const StatusProvider& ask)
+  EarlyStatusCall(net::ServerCall& wire, const StatusProvider& ask)
       : wire_(std::make_shared<net::ServerCall*>(&wire)), status_provider_(ask) {}
-  ~ClusterStatusCall() override { *wire_ = nullptr; }
+  ~EarlyStatusCall() override { *wire_ = nullptr; }
 
   // The request has no fields.
   void on_message(ByteView) override {}
@@ -31,7 +31,7 @@ class ClusterStatusCall final : public net::CallHandler {
 }  // namespace
 
 std::unique_ptr<net::CallHandler> make_cluster_status_call(net::ServerCall& wire, const StatusProvider& ask) {
-  return std::make_unique<ClusterStatusCall>(wire, ask);
+  return std::make_unique<EarlyStatusCall>(wire, ask);
 }
 
 std::string json_of(const google::protobuf::Message& message) {

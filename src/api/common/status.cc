@@ -2,7 +2,9 @@
 
 #include "api/common/error_reasons.h"
 #include "base/assert.h"
+#include "conclave/v1/session.pb.h"
 #include "net/grpc/status_reason.h"
+#include "node/common/frame.h"
 
 namespace conclave::api {
 

@@ -4,11 +4,10 @@
 
 #include <string_view>
 
-#include "conclave/v1/session.pb.h"
 #include "coordination/common/refusal.h"
 #include "keyspace/common/errors.h"
 #include "net/grpc/grpc.h"
-#include "node/replica.h"
+#include "node/common/replica_types.h"
 
 namespace conclave::api {
 

@@ -15,6 +15,7 @@
 #include "keyspace/commands/validate.h"
 #include "keyspace/common/wire.h"
 #include "keyspace/tables/clearance.h"
+#include "node/replica.h"
 
 namespace conclave::api {
 namespace {

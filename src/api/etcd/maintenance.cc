@@ -13,6 +13,7 @@
 #include "etcd/rpc.pb.h"
 #include "keyspace/common/digest.h"
 #include "keyspace/common/wire.h"
+#include "node/replica.h"
 
 namespace conclave::api {
 namespace {

@@ -10,6 +10,7 @@
 #include "base/mark.h"
 #include "etcd/rpc.pb.h"
 #include "keyspace/snapshot.h"
+#include "node/replica.h"
 
 namespace conclave::api {
 namespace {

@@ -15,6 +15,7 @@
 #include "api/json/json.h"
 #include "base/assert.h"
 #include "base/reasons.h"
+#include "conclave/v1/session.pb.h"
 #include "net/answer_budget.h"
 
 namespace conclave::api {

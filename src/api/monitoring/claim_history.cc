@@ -6,6 +6,7 @@
 
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
+#include "node/replica.h"
 
 namespace conclave::api {
 namespace {

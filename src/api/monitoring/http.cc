@@ -13,7 +13,7 @@
 namespace conclave::api {
 namespace {
 
-constexpr std::string_view kJsonContentType = "application/json";
+constexpr std::string_view kProbeContentType = "application/json";
 // The content type of Prometheus' text format.
 constexpr std::string_view kMetricsContentType = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -23,7 +23,7 @@ constexpr std::string_view kNoLeaderReason = "RAFT NO LEADER";
 net::HttpResponse health_response(std::string_view reason, Duration retry_after) {
   const bool healthy = reason.empty();
   return {.status = healthy ? 200 : 503,
-          .content_type = std::string(kJsonContentType),
+          .content_type = std::string(kProbeContentType),
           .body = fmt::format(R"({{"health":"{}","reason":"{}"}})", healthy, reason),
           .retry_after = retry_after};
 }
@@ -152,7 +152,7 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
     // Liveness does not depend on other servers.
     answer(response_for_checks({{.name = "serializable_read"}}, *live_check, query));
   } else if (path == "/version") {
-    answer({.content_type = std::string(kJsonContentType),
+    answer({.content_type = std::string(kProbeContentType),
             .body = fmt::format(R"({{"etcdserver":"{0}","etcdcluster":"{1}","storage":"{1}"}})",
                                 context_.options().version, context_.options().cluster_version())});
   } else if (path == "/metrics") {

@@ -13,7 +13,7 @@ using Texts = std::vector<std::string>;
 
 constexpr std::string_view kDiagnose = "/conclave.v1.Monitoring/Diagnose";
 constexpr std::string_view kHistory = "/conclave.v1.Monitoring/History";
-constexpr int64_t kLongTtlMs = 3'600'000;
+constexpr int64_t kHourTtlMs = 3'600'000;
 
 class MonitoringTest : public testing::AccessFixture {
  protected:
@@ -28,7 +28,7 @@ class MonitoringTest : public testing::AccessFixture {
   }
   UnaryClient open_session(int64_t id) {
     UnaryClient client(cluster_, id, server_id_);
-    EXPECT_EQ(client.open(kLongTtlMs), "OK");
+    EXPECT_EQ(client.open(kHourTtlMs), "OK");
     return client;
   }
   void add_pool_without_workers(const std::string& name) {

@@ -26,6 +26,11 @@ v1::GroupMember member_of(const mvccpb::KeyValue& key, ByteView prefix) {
   return member;
 }
 
+// REACHED must not stand in an inline function.
+void mark_feed_too_slow() {
+  REACHED(group_feed_too_slow);
+}
+
 }  // namespace
 
 void append_members(ByteView range_response, ByteView prefix,
@@ -165,7 +170,7 @@ class GroupFeeds::Feed final : public StreamOwner, public TimerTarget {
     if (message.created()) return;
     if (message.canceled()) {
       // The watch fell behind compaction. Each watcher rejoins from its own revision.
-      REACHED(group_feed_too_slow);
+      mark_feed_too_slow();
       has_ended_ = true;
       return;
     }

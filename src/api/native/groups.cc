@@ -14,6 +14,7 @@
 #include "base/assert.h"
 #include "base/key_layout.h"
 #include "base/mark.h"
+#include "conclave/v1/session.pb.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
 #include "coordination/work/pool_records.h"

@@ -17,6 +17,7 @@
 #include "conclave/v1/session.pb.h"
 #include "coordination/coordinator.h"
 #include "keyspace/interface.h"
+#include "node/replica.h"
 
 namespace conclave::api {
 

@@ -9,10 +9,12 @@
 
 #include "api/call/call.h"
 #include "api/timeline/timeline.h"
+#include "conclave/v1/session.pb.h"
 #include "conclave/v1/timeline.pb.h"
 #include "coordination/common/recipe.h"
 #include "coordination/schedule/schedule_records.h"
 #include "node/common/features.h"
+#include "node/replica.h"
 #include "timeline/merge.h"
 
 namespace conclave::api {

@@ -61,7 +61,7 @@ Outcome<> run_leave(const Arguments& arguments) {
   return {};
 }
 
-Json json_of(const client::Member& member) {
+Json json_of_member(const client::Member& member) {
   return Json::object({json_bytes("name", member.name),
                        json_bytes("value", member.value),
                        {"session", json_number(member.session)},
@@ -72,7 +72,7 @@ Json json_of(const client::Member& member) {
 void print_view(const client::GroupView& view, bool json) {
   if (json) {
     const Json members = json_array(view.members, [&](const client::Member& member) {
-      Json fields = json_of(member);
+      Json fields = json_of_member(member);
       if (view.values_hidden) fields.set({"value", Json()});
       return fields;
     });
@@ -99,9 +99,9 @@ void print_change(const client::GroupChange& change, bool json, std::map<std::st
   if (json) {
     print_json(Json::object({{"number", json_number(change.number)},
                              {"whole", change.whole},
-                             {"joined", json_array(change.joined, json_of)},
-                             {"changed", json_array(change.changed, json_of)},
-                             {"left", json_array(change.left, json_of)}}));
+                             {"joined", json_array(change.joined, json_of_member)},
+                             {"changed", json_array(change.changed, json_of_member)},
+                             {"left", json_array(change.left, json_of_member)}}));
   } else {
     const auto line = [](char what, const client::Member& member) {
       fmt::print("{} {}{}{}\n", what, escape_controls(member.name), member.value.empty() ? "" : " ",

@@ -30,7 +30,7 @@ using client::ErrorKind;
 
 constexpr Duration kCheckIntervalMin = 100ms;
 // Each attempt to open a session is this short, so that signals are handled promptly.
-constexpr Duration kOpenAttemptTimeout = 1s;
+constexpr Duration kJoinOpenTimeout = 1s;
 constexpr Duration kRetryDelay = 500ms;
 
 // The names under which the supervisor runs the two commands.
@@ -290,7 +290,7 @@ Outcome<> run_group_join(const JoinArguments& arguments) {
   }
   const EventWaiter waiter;
   ASSIGN_OR_RETURN(client::Client client,
-                   open_client(arguments.common, std::min(arguments.common.timeout, kOpenAttemptTimeout)));
+                   open_client(arguments.common, std::min(arguments.common.timeout, kJoinOpenTimeout)));
   return exit_with(JoinCommand(arguments, client, waiter, guardian ? &*guardian : nullptr).run());
 }
 

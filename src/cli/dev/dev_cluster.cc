@@ -19,6 +19,7 @@
 
 #include "server/recovery/empty_cluster.h"
 #include "text/plural.h"
+#include "wal/segment_size.h"
 
 namespace conclave::cli {
 namespace {
@@ -115,11 +116,18 @@ Outcome<> DevCluster::start(DevServer& server) const {
   const auto failure = [](const std::string& what) {
     return failed(kLocalIo, fmt::format("{}: {}", what, std::generic_category().message(errno)));
   };
-  std::vector<std::string> words = {program_,          "start",
-                                    "--name",          server.name,
-                                    "--join",          join_list(),
-                                    "--data",          directory_ + "/" + server.name,
-                                    "--client-listen", server.client.address()};
+  std::vector<std::string> words = {program_,
+                                    "start",
+                                    "--name",
+                                    server.name,
+                                    "--join",
+                                    join_list(),
+                                    "--data",
+                                    directory_ + "/" + server.name,
+                                    "--client-listen",
+                                    server.client.address(),
+                                    "--log-segment-mib",
+                                    std::to_string(wal::kSegmentBytesSmall >> 20)};
   std::vector<char*> arguments;
   arguments.reserve(words.size() + 1);
   for (std::string& word : words) arguments.push_back(word.data());

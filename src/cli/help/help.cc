@@ -25,7 +25,7 @@ struct Arguments {
   std::string output;
 };
 
-Outcome<> print(const std::string& text) {
+Outcome<> print_help_text(const std::string& text) {
   std::fwrite(text.data(), 1, text.size(), stdout);
   return {};
 }
@@ -34,8 +34,8 @@ Outcome<> print_help(const CommandHelp& top, const Arguments& arguments) {
   if ((arguments.man || arguments.markdown) && !arguments.words.empty()) {
     return failed(kUsage, "--man and --markdown describe all commands, and take no COMMAND");
   }
-  if (arguments.man) return print(man_page(top, server::build_version()));
-  if (arguments.markdown) return print(reference_page(top));
+  if (arguments.man) return print_help_text(man_page(top, server::build_version()));
+  if (arguments.markdown) return print_help_text(reference_page(top));
   const CommandHelp* command = &top;
   for (const std::string& word : arguments.words) {
     const auto found = std::ranges::find(command->subcommands, word, &CommandHelp::name);
@@ -50,17 +50,17 @@ Outcome<> print_help(const CommandHelp& top, const Arguments& arguments) {
     }
     command = &*found;
   }
-  return print(command->terminal_help);
+  return print_help_text(command->terminal_help);
 }
 
 Outcome<> print_version(const std::string& output) {
-  if (output == "value") return print(fmt::format("{}\n", server::build_version()));
-  if (output != "json") return print(server::version_line() + '\n');
-  return print(Json::object({{"version", server::build_version()},
-                             {"commit", server::build_commit()},
-                             {"time_zone_rules", server::build_time_zone_rules()}})
-                   .text() +
-               '\n');
+  if (output == "value") return print_help_text(fmt::format("{}\n", server::build_version()));
+  if (output != "json") return print_help_text(server::version_line() + '\n');
+  return print_help_text(Json::object({{"version", server::build_version()},
+                                       {"commit", server::build_commit()},
+                                       {"time_zone_rules", server::build_time_zone_rules()}})
+                             .text() +
+                         '\n');
 }
 
 }  // namespace
@@ -79,8 +79,9 @@ void add_help(const Command& top) {
   completion.add_choice("SHELL", arguments->shell, {"bash", "zsh", "fish"}, "bash, zsh or fish");
   completion.require("SHELL");
   completion.on_run([top, arguments] {
-    if (arguments->shell == "bash") return print(bash_completion(top.describe()));
-    return print(arguments->shell == "zsh" ? zsh_completion(top.describe()) : fish_completion(top.describe()));
+    if (arguments->shell == "bash") return print_help_text(bash_completion(top.describe()));
+    return print_help_text(arguments->shell == "zsh" ? zsh_completion(top.describe())
+                                                     : fish_completion(top.describe()));
   });
 
   const Command version = top.add_subcommand("version", "print the version of this program");

@@ -38,12 +38,12 @@ std::string describe_wait(const TimelineRecord& record) {
   return record.has_waited_ms() ? describe_span(record.waited_ms()) : "";
 }
 
-std::string describe_run(const TimelineRecord& record) {
+std::string describe_run_time(const TimelineRecord& record) {
   if (!record.has_began() || !record.has_ended() || !is_exact(record.began()) || !is_exact(record.ended())) return "";
   return describe_span(std::max<int64_t>(0, record.ended().latest_ms() - record.began().latest_ms()));
 }
 
-std::string describe_holder(const TimelineRecord& record) {
+std::string describe_owner(const TimelineRecord& record) {
   // A consumer without a name is called after its session.
   const std::string session = fmt::format("{:x}", static_cast<uint64_t>(record.session()));
   std::string text = record.description();
@@ -137,9 +137,9 @@ std::string history_table(std::vector<TimelineRecord> records, const std::string
     const auto ended = [](const TimelineRecord& record) { return record.has_began() ? describe_end(record) : ""; };
     return table_of(records, {{fmt::format("TIME ({})", zone), from},
                               {"WHAT", what},
-                              {"WHO", describe_holder},
+                              {"WHO", describe_owner},
                               {"WAITED", describe_wait},
-                              {"RAN", describe_run},
+                              {"RAN", describe_run_time},
                               {"ENDED", ended}});
   }
   const auto to = [now_ms](const TimelineRecord& record) {
@@ -153,7 +153,7 @@ std::string history_table(std::vector<TimelineRecord> records, const std::string
                    {"TO", to},
                    {"NAME", [=](const TimelineRecord& each) { return is_one_name ? "" : describe_name(each); }},
                    {"TOKEN", token},
-                   {"HOLDER", describe_holder},
+                   {"HOLDER", describe_owner},
                    {"TASK", [](const TimelineRecord& each) { return each.task(); }},
                    {"WAITED", describe_wait},
                    {has_grants ? "ENDED" : "WHAT", describe_end}});
@@ -168,7 +168,7 @@ std::string history_line(const TimelineRecord& record, int64_t now_ms) {
     parts.push_back(record.kind() == "task" ? fmt::format("attempt {}", record.attempt())
                                             : fmt::format("token {}", record.token()));
   }
-  parts.insert(parts.end(), {record.task(), describe_holder(record), describe_run(record),
+  parts.insert(parts.end(), {record.task(), describe_owner(record), describe_run_time(record),
                              record.has_ended() ? describe_end(record) : "began"});
   std::erase(parts, "");
   return escape_controls(fmt::format("{}", fmt::join(parts, "  ")));

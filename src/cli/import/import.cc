@@ -10,6 +10,7 @@
 
 #include "cli/framework/commands.h"
 #include "cli/framework/common.h"
+#include "cli/framework/segment_flag.h"
 #include "cli/import/import_changes.h"
 #include "cli/import/import_comparison.h"
 #include "cli/import/import_leases.h"
@@ -26,11 +27,11 @@ namespace {
 using namespace std::chrono_literals;
 
 // Without --follow the import may run unattended, so it fails if a cluster is unreachable for this long.
-constexpr Duration kOutageTimeout = 1min;
+constexpr Duration kImportOutageTimeout = 1min;
 // The maximum number of attempts at the full copy. The count is reset once the import has caught up and follows the
 // source.
 constexpr int kCopyAttemptsMax = 5;
-constexpr Duration kPollInterval = 20ms;
+constexpr Duration kImportPollInterval = 20ms;
 // With --follow, the cutover (`switch`) waits until the source has received no put for this long.
 constexpr Duration kQuietTimeBeforeSwitch = 1s;
 // If changes that are known to exist do not arrive within this time, the watch is opened again.
@@ -66,7 +67,7 @@ class Import {
   Outcome<> run() {
     ASSIGN_OR_RETURN(const auto marker, check_clusters());
     for (ImportConnection* link : {&source_, &destination_})
-      link->set_outage_timeout(arguments_.follows ? Duration::max() : kOutageTimeout);
+      link->set_outage_timeout(arguments_.follows ? Duration::max() : kImportOutageTimeout);
     has_written_ = true;
     RETURN_IF_ERROR(writer_.begin(marker));
     if (marker) RETURN_IF_ERROR(leases_.revoke_all());
@@ -222,7 +223,7 @@ void Import::warn_if_quota_is_tight() {
 Outcome<> Import::apply_changes(ImportChanges& changes) {
   RETURN_IF_ERROR(leases_.check_none_expired());
   ASSIGN_OR_RETURN(std::vector<mvccpb::Event> events, changes.take());
-  if (events.empty()) return console_.pause(kPollInterval);
+  if (events.empty()) return console_.pause(kImportPollInterval);
   const int64_t last = events.back().kv().mod_revision();
   std::set<int64_t> leases;
   for (const mvccpb::Event& event : events) leases.insert(event.kv().lease());
@@ -400,7 +401,11 @@ void add_import(const Command& top) {
       "the cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
   prepare_command.add_number("--above", options->above, {0, server::kBaseRevisionMax},
                              "start above this revision, the same on all servers (default 0)");
-  prepare_command.on_run([options] { return prepare(*options); });
+  add_segment_flag(prepare_command, options->segment_bytes);
+  prepare_command.on_run([prepare_command, options] {
+    resolve_segment_flag(prepare_command);
+    return prepare(*options);
+  });
 }
 
 }  // namespace conclave::cli

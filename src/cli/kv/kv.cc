@@ -47,11 +47,11 @@ std::string refuse_negative(const std::string& text) {
   return text.starts_with('-') ? "must not be negative" : "";
 }
 
-void print(std::string_view text) {
+void print_raw(std::string_view text) {
   std::fwrite(text.data(), 1, text.size(), stdout);
 }
 
-Json json_of(const mvccpb::KeyValue& kv) {
+Json json_of_key(const mvccpb::KeyValue& kv) {
   Json fields = Json::object({json_bytes("key", kv.key()),
                               json_bytes("value", kv.value()),
                               {"create_revision", json_number(kv.create_revision())},
@@ -91,7 +91,7 @@ Outcome<> put(const Arguments& arguments) {
   if (arguments.json()) {
     print_json(Json::object({{"revision", json_number(revision)}}));
   } else {
-    print(arguments.output == "value" ? fmt::format("{}\n", revision) : fmt::format("revision {}\n", revision));
+    print_raw(arguments.output == "value" ? fmt::format("{}\n", revision) : fmt::format("revision {}\n", revision));
   }
   return {};
 }
@@ -101,11 +101,11 @@ void print_range(const Arguments& arguments, const etcdserverpb::RangeResponse& 
     print_json(Json::object({{"revision", json_number(answer.header().revision())},
                              {"count", json_number(answer.count())},
                              {"more", answer.more()},
-                             {"kvs", json_array(answer.kvs(), json_of)}}));
+                             {"kvs", json_array(answer.kvs(), json_of_key)}}));
   } else if (arguments.output == "value" || arguments.output == "raw") {
     for (const mvccpb::KeyValue& kv : answer.kvs()) {
-      print(arguments.keys_only ? kv.key() : kv.value());
-      if (arguments.output == "value") print("\n");
+      print_raw(arguments.keys_only ? kv.key() : kv.value());
+      if (arguments.output == "value") print_raw("\n");
     }
   } else {
     Table table({"KEY", ">VERSION", ">CREATED", ">MODIFIED", "LEASE", arguments.keys_only ? "" : "VALUE"});
@@ -114,7 +114,7 @@ void print_range(const Arguments& arguments, const etcdserverpb::RangeResponse& 
                  fmt::format("{}", kv.mod_revision()),
                  kv.lease() == 0 ? "" : fmt::format("{:x}", static_cast<uint64_t>(kv.lease())), kv.value()});
     }
-    print(table.text());
+    print_raw(table.text());
   }
 }
 
@@ -149,7 +149,7 @@ Outcome<> del(const Arguments& arguments) {
     print_json(Json::object(
         {{"revision", json_number(answer.header().revision())}, {"deleted", json_number(answer.deleted())}}));
   } else {
-    print(fmt::format("{}{}\n", arguments.output == "value" ? "" : "deleted ", answer.deleted()));
+    print_raw(fmt::format("{}{}\n", arguments.output == "value" ? "" : "deleted ", answer.deleted()));
   }
   return exit_with(answer.deleted() == 0 ? kNegativeResult : kOk);
 }
@@ -160,12 +160,12 @@ void print_events(const Arguments& arguments, const etcdserverpb::WatchResponse&
     ++seen;
     const bool deleted = event.type() == mvccpb::Event::DELETE;
     if (arguments.json()) {
-      print_json(Json::object({{"event", deleted ? "delete" : "put"}, {"kv", json_of(event.kv())}}));
+      print_json(Json::object({{"event", deleted ? "delete" : "put"}, {"kv", json_of_key(event.kv())}}));
     } else if (arguments.output == "value") {
-      if (!deleted) print(event.kv().value() + '\n');
+      if (!deleted) print_raw(event.kv().value() + '\n');
     } else {
-      print(fmt::format("{} {}  {}{}{}\n", event.kv().mod_revision(), deleted ? "delete" : "put   ", event.kv().key(),
-                        deleted ? "" : "  ", event.kv().value()));
+      print_raw(fmt::format("{} {}  {}{}{}\n", event.kv().mod_revision(), deleted ? "delete" : "put   ",
+                            event.kv().key(), deleted ? "" : "  ", event.kv().value()));
     }
   }
   std::fflush(stdout);

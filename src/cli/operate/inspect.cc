@@ -26,7 +26,7 @@ Failure inspect_failure(const Error& error) {
   return {is_negative ? kNegativeResult : kLocalIo, fmt::format("{} ({})", error.message, to_string(error.code)), ""};
 }
 
-std::string describe(const wal::Hole& hole) {
+std::string describe_hole(const wal::Hole& hole) {
   std::string text = fmt::format("group {} entry {}: a hole", hole.group, hole.index);
   if (hole.term.value() != 0) text += fmt::format(" of term {}", hole.term);
   if (hole.payload_checksum) text += fmt::format(", payload checksum {:08x}", *hole.payload_checksum);
@@ -64,7 +64,7 @@ void print_table(const wal::LogInspection& log) {
                        finding.from_sector, finding.to_sector, finding.what));
   }
   for (const wal::InspectedGroup& group : log.groups) {
-    for (const wal::Hole& hole : group.holes) damage(describe(hole));
+    for (const wal::Hole& hole : group.holes) damage(describe_hole(hole));
   }
   if (log.may_have_lost_groups) damage("groups may be missing altogether");
 }

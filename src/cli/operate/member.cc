@@ -70,7 +70,7 @@ Failure explain_refusal(const std::string& change, Failure failure) {
   return failure;
 }
 
-Json json_of(const Member& member) {
+Json json_of_server(const Member& member) {
   return Json::object({{"id", json_hex(member.id())},
                        {"name", member.name()},
                        {"role", member.islearner() ? "learner" : "voter"},
@@ -148,7 +148,7 @@ Outcome<> list_members(Endpoints& endpoints, const Arguments& arguments) {
   if (arguments.json) {
     const auto with_placement = [&view](const Member& member) {
       const v1::ServerStatus status = status_in(view, member.id());
-      Json fields = json_of(member);
+      Json fields = json_of_server(member);
       fields.set({"is_replica", status.is_replica()});
       fields.set({"is_spare", status.is_spare()});
       fields.set({"may_stop", status.has_permit()});
@@ -254,7 +254,7 @@ Outcome<> add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
     print_json(Json::object({{"cluster", json_hex(answer->cluster_id())},
                              {"id", json_hex(answer->id())},
                              {"start", line},
-                             {"members", json_array(members.members(), json_of)}}));
+                             {"members", json_array(members.members(), json_of_server)}}));
     return {};
   }
   print_progress(
@@ -289,7 +289,8 @@ Outcome<> change_member(Endpoints& endpoints, const Arguments& arguments, rpc::M
   }
   warn_of_zone_loss(view, member.id(), kPromotes ? std::optional(status.zone()) : std::nullopt);
   if (arguments.json) {
-    print_json(Json::object({{"id", json_hex(member.id())}, {"members", json_array(answer->members(), json_of)}}));
+    print_json(
+        Json::object({{"id", json_hex(member.id())}, {"members", json_array(answer->members(), json_of_server)}}));
   } else {
     fmt::print("{} member {} ({:x})\n", kPromotes ? "promoted" : "removed", name_of(member), member.id());
   }
@@ -330,7 +331,8 @@ Outcome<> update(Endpoints& endpoints, const Arguments& arguments) {
   const auto answer = endpoints.write(rpc::etcd::cluster::kMemberUpdate, request);
   if (!answer) return std::unexpected(explain_refusal("update member " + name_of(member), answer.error()));
   if (arguments.json) {
-    print_json(Json::object({{"id", json_hex(member.id())}, {"members", json_array(answer->members(), json_of)}}));
+    print_json(
+        Json::object({{"id", json_hex(member.id())}, {"members", json_array(answer->members(), json_of_server)}}));
   } else {
     fmt::print("updated member {} ({:x}): its peer address is {}\n", name_of(member), member.id(),
                wanted.address().text());

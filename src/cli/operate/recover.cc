@@ -10,6 +10,7 @@
 #include "cli/framework/common.h"
 #include "cli/framework/exit_code.h"
 #include "cli/framework/failure.h"
+#include "cli/framework/segment_flag.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "server/recovery/recover.h"
@@ -153,7 +154,11 @@ void add_recover(const Command& top) {
                      "the new cluster's servers, NAME=HOST:PORT,...: the same for all of them");
   apply.add_number("--above", options->above, {0, server::kBaseRevisionMax},
                    "the highest revision or token ever issued; needed only if the clock is not above it");
-  apply.on_run([options] { return run_apply(*options); });
+  add_segment_flag(apply, options->segment_bytes);
+  apply.on_run([apply, options] {
+    resolve_segment_flag(apply);
+    return run_apply(*options);
+  });
 }
 
 }  // namespace conclave::cli

@@ -13,6 +13,7 @@
 #include "cli/calls/endpoints.h"
 #include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
+#include "cli/framework/segment_flag.h"
 #include "cli/operate/snapshot_output.h"
 #include "cli/operate/snapshot_sources.h"
 #include "cli/output/json.h"
@@ -224,7 +225,11 @@ void add_snapshot(const Command& top) {
                   "the highest revision or token ever issued; needed only if the clock is not above it");
   verb.add_string("--move-old-to", "DIR", options->move_old_to,
                   "rename an existing --data to this once the file is verified; each name serves for one restore");
-  verb.on_run([options] { return run_restore(*options); });
+  add_segment_flag(verb, options->segment_bytes);
+  verb.on_run([verb, options] {
+    resolve_segment_flag(verb);
+    return run_restore(*options);
+  });
 }
 
 }  // namespace conclave::cli

@@ -11,6 +11,7 @@
 #include "cli/framework/common.h"
 #include "cli/framework/config.h"
 #include "cli/framework/exit_code.h"
+#include "cli/framework/segment_flag.h"
 #include "cli/operate/etcd_flags.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
@@ -268,6 +269,7 @@ void add_options(const Command& verb, StartOptions& options) {
        "the address of the peer port (default: this server's entry in --join, or 127.0.0.1:2380)", "HOST:PORT");
   text("--ops-listen", options.ops_listen,
        "an extra plain HTTP port for health checks and metrics, for probes without a certificate", "HOST:PORT");
+  add_segment_flag(verb, server.segment_bytes);
   mib("--snapshot-log-mib", options.snapshot_log_mib, 1, 1 << 20, "take a snapshot after this many MiB of log");
   duration("--history-age", server.history.age_max,
            "how long replaced and deleted values are kept; 0s keeps them forever");

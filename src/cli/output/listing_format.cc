@@ -26,7 +26,7 @@ std::string heading_of(std::string name) {
   return name;
 }
 
-Json json_of(const Row& row) {
+Json json_of_row(const Row& row) {
   Json object = Json::object({});
   for (const Field& field : row) {
     object.set({field.name, field.json});
@@ -109,8 +109,8 @@ std::string as_tables(const Listing& listing) {
 }
 
 std::string as_json(const Listing& listing) {
-  Json document = json_of(listing.summary);
-  for (const Section& section : listing.sections) document.set({section.name, json_array(section.rows, json_of)});
+  Json document = json_of_row(listing.summary);
+  for (const Section& section : listing.sections) document.set({section.name, json_array(section.rows, json_of_row)});
   document.set({"more", std::ranges::any_of(listing.sections, &Section::has_more)});
   if (std::ranges::any_of(listing.sections, &Section::is_partial)) document.set({"partial", true});
   return document.text() + '\n';

@@ -20,7 +20,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr std::chrono::milliseconds kRetryDelay = 200ms;
+constexpr std::chrono::milliseconds kPeriodRetryDelay = 200ms;
 // The wall clock can jump, and the machine can be suspended, so a long sleep looks at the clock this often.
 constexpr std::chrono::milliseconds kClockCheckInterval = 1s;
 
@@ -50,7 +50,7 @@ std::expected<void, Error> write_while_held(Client& client, const PeriodRecord& 
     auto written = record.write(client.kv(), hold);
     if (written || written.error().kind == ErrorKind::kLost || is_permanent(written.error()) || !hold.is_held())
       return written;
-    sleep_until(wall_clock_now() + kRetryDelay, hold.stop_token());
+    sleep_until(wall_clock_now() + kPeriodRetryDelay, hold.stop_token());
   }
 }
 

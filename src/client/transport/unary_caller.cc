@@ -22,8 +22,8 @@ using namespace std::chrono_literals;
 // An attempt that can be retried elsewhere may be silent for half of the call's timeout, but at least this long.
 constexpr Duration kAttemptTimeoutMin = 500ms;
 // The backoff after all servers have been tried.
-constexpr Duration kBackoffMin = 20ms;
-constexpr Duration kBackoffMax = 200ms;
+constexpr Duration kCallBackoffMin = 20ms;
+constexpr Duration kCallBackoffMax = 200ms;
 constexpr Duration kSilenceCheckInterval = 50ms;
 static_assert(limits::kUploadRateMin == net::kSlowLinkBytesPerSecond);
 
@@ -72,7 +72,7 @@ struct UnaryCaller::Call {
   bool waits_for_server = false;  // Keep retrying even if no server is reachable.
   Instant end{};
   Duration attempt_timeout{};
-  Duration backoff = kBackoffMin;
+  Duration backoff = kCallBackoffMin;
   size_t endpoint = 0;
   size_t servers_tried = 0;  // the number of servers tried in this round
   std::string token{};       // sent with the last attempt
@@ -200,7 +200,7 @@ void UnaryCaller::on_cluster_chosen() {
 void UnaryCaller::choose_cluster_for(const std::shared_ptr<Call>& call) {
   cluster_choice_.make(call->end, [this, call](const net::GrpcStatus& status) {
     call->has_surveyed = true;
-    const bool has_tried_a_server = call->backoff > kBackoffMin;
+    const bool has_tried_a_server = call->backoff > kCallBackoffMin;
     // If the time is up, what a server said in an earlier round explains more.
     if (!status.ok() && (is_final_error(status) || !has_tried_a_server)) call->failure.status = status;
     if (!status.ok()) return finish(call, std::move(call->failure));
@@ -456,9 +456,9 @@ void UnaryCaller::try_next_endpoint(const std::shared_ptr<Call>& call, const net
   // A write that is sent just before the end would have an unknown outcome, although all others were refused.
   const Instant next = loop_.now() + call->backoff;
   const bool is_too_late =
-      next >= call->end || (is_not_applied(call->failure.status) && next + kBackoffMax > call->end);
+      next >= call->end || (is_not_applied(call->failure.status) && next + kCallBackoffMax > call->end);
   loop_.call_at(is_too_late ? call->end : next, [this, call] { attempt(call); });
-  call->backoff = std::min(2 * call->backoff, kBackoffMax);
+  call->backoff = std::min(2 * call->backoff, kCallBackoffMax);
 }
 
 }  // namespace conclave::client

@@ -1,5 +1,7 @@
 #include "coordination/common/refusal.h"
 
+#include "conclave/v1/session.pb.h"
+
 namespace conclave::coordination {
 
 using keyspace::ErrorId;

@@ -5,8 +5,12 @@
 #include <string_view>
 
 #include "base/reasons.h"
-#include "conclave/v1/session.pb.h"
 #include "keyspace/common/errors.h"
+
+// Its header, conclave/v1/session.pb.h, includes the messages of all primitives.
+namespace conclave::v1 {
+class Error;
+}
 
 namespace conclave::coordination {
 

@@ -12,9 +12,9 @@ namespace {
 using enum keyspace::GrpcCode;
 
 // After this many conflicts with concurrent changes, Resign stops trying to elect a successor in the same entry.
-constexpr uint32_t kConflictRetriesMax = 8;
+constexpr uint32_t kElectionRetriesMax = 8;
 
-constexpr Refusal kNotOwner{kFailedPrecondition, reason::kNotOwner, "the token is not that of the current leader"};
+constexpr Refusal kNotTermOwner{kFailedPrecondition, reason::kNotOwner, "the token is not that of the current leader"};
 
 int64_t token_of(const v1::SessionRequest& request) {
   return request.has_transfer() ? request.transfer().token() : request.resign().token();
@@ -81,7 +81,7 @@ Outcome ProclaimOperation::on_applied(const OperationContext& context, bool) {
 }
 
 Outcome ProclaimOperation::on_guard_failed(const OperationContext&, uint64_t) {
-  return kNotOwner;
+  return kNotTermOwner;
 }
 
 // ---- Resign and Transfer ----
@@ -125,7 +125,7 @@ Plan ResignOrTransferOperation::plan(const OperationContext& context) {
     if (transfers) {
       const keyspace::Record* candidate = view.system_record(candidate_record_key(name, to));
       if (candidate != nullptr) next = candidate_of(to, *candidate);
-    } else if (context.conflicts < kConflictRetriesMax && !elections_.is_rebuilding()) {
+    } else if (context.conflicts < kElectionRetriesMax && !elections_.is_rebuilding()) {
       next = elections_.best_candidate(view, name, context.session);
     }
     if (next) {
@@ -137,7 +137,7 @@ Plan ResignOrTransferOperation::plan(const OperationContext& context) {
   }
   if (!transfers) return command;
   if (!context.is_state_current) return NeedsReadRound{};
-  if (!leads) return kNotOwner;
+  if (!leads) return kNotTermOwner;
   if (line.claims > 1) {
     return Refusal{kFailedPrecondition, reason::kForeignWaiters,
                    "clients of etcd's recipe are waiting and cannot be bypassed"};
@@ -171,7 +171,7 @@ std::optional<Refusal> ResignOrTransferOperation::refusal_of_repeated_attempt(co
 Outcome ResignOrTransferOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
   // A new claim appeared or the candidate left after the command was planned.
   if (guard > 0) return Replan{};
-  if (context.request.has_transfer()) return kNotOwner;
+  if (context.request.has_transfer()) return kNotTermOwner;
   v1::SessionResponse out;
   out.mutable_released()->set_held(false);
   return out;

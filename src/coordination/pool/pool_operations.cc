@@ -14,8 +14,8 @@ namespace {
 
 using enum keyspace::GrpcCode;
 
-constexpr Refusal kNotOwner{kFailedPrecondition, reason::kNotOwner,
-                            "the session does not own the item under that token, or not any more"};
+constexpr Refusal kNotItemOwner{kFailedPrecondition, reason::kNotOwner,
+                                "the session does not own the item under that token, or not any more"};
 constexpr Refusal kReplaced{kFailedPrecondition, reason::kNotMember, "the session is not a worker under that name"};
 
 WorkerRecord record_of(const v1::Serve& serve) {
@@ -222,7 +222,7 @@ Outcome GiveBackOperation::on_applied(const OperationContext& context, bool) {
 }
 
 Outcome GiveBackOperation::on_guard_failed(const OperationContext&, uint64_t) {
-  return kNotOwner;
+  return kNotItemOwner;
 }
 
 }  // namespace conclave::coordination

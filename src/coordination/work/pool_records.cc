@@ -18,7 +18,7 @@ constexpr size_t kWorkerNameBytesMax = 128;
 // An item's timer outlasts its wait, so that a server that starts just then does not take the loss for a new one.
 constexpr Duration kLossTimerSurplus = std::chrono::minutes(1);
 constexpr uint64_t kLossMsMax = 3'600'000;
-constexpr std::string_view kNulSeparator("\0", 1);
+constexpr std::string_view kPoolSeparator("\0", 1);
 
 }  // namespace
 
@@ -72,7 +72,7 @@ std::optional<PoolItemName> parse_item_key(ByteView key) {
 }
 
 std::string part_record_key(std::string_view kind, ByteView pool, ByteView part) {
-  return concat({kind, pool, kNulSeparator, part});
+  return concat({kind, pool, kPoolSeparator, part});
 }
 
 std::optional<PoolItemName> parse_part_record_key(std::string_view kind, ByteView record_key) {

@@ -18,7 +18,7 @@ std::string quoted(const std::string& bytes) {
 }
 
 template <class Message>
-std::string text_of(const std::string& bytes) {
+std::string message_text(const std::string& bytes) {
   Message message;
   return message.ParseFromString(bytes) ? message.ShortDebugString() : "unreadable " + quoted(bytes);
 }
@@ -26,17 +26,17 @@ std::string text_of(const std::string& bytes) {
 std::string request_text(CommandKind kind, const std::string& bytes) {
   switch (kind) {
     case CommandKind::kPut:
-      return "put " + text_of<etcdserverpb::PutRequest>(bytes);
+      return "put " + message_text<etcdserverpb::PutRequest>(bytes);
     case CommandKind::kDeleteRange:
-      return "delete " + text_of<etcdserverpb::DeleteRangeRequest>(bytes);
+      return "delete " + message_text<etcdserverpb::DeleteRangeRequest>(bytes);
     case CommandKind::kTxn:
-      return "txn " + text_of<etcdserverpb::TxnRequest>(bytes);
+      return "txn " + message_text<etcdserverpb::TxnRequest>(bytes);
     case CommandKind::kCompact:
-      return "compact " + text_of<etcdserverpb::CompactionRequest>(bytes);
+      return "compact " + message_text<etcdserverpb::CompactionRequest>(bytes);
     case CommandKind::kLeaseGrant:
-      return "grant " + text_of<etcdserverpb::LeaseGrantRequest>(bytes);
+      return "grant " + message_text<etcdserverpb::LeaseGrantRequest>(bytes);
     case CommandKind::kLeaseRevoke:
-      return "revoke " + text_of<etcdserverpb::LeaseRevokeRequest>(bytes);
+      return "revoke " + message_text<etcdserverpb::LeaseRevokeRequest>(bytes);
     case CommandKind::kLeaseExpire:
       return "expire";
     case CommandKind::kSessionOpen:
@@ -56,7 +56,7 @@ std::string describe(const Step& step) {
       text = request_text(step.header.kind, step.request);
       break;
     case Step::Kind::kRange:
-      return "range " + text_of<etcdserverpb::RangeRequest>(step.request);
+      return "range " + message_text<etcdserverpb::RangeRequest>(step.request);
     case Step::Kind::kCompareState:
       return "look";
     case Step::Kind::kWatch:

@@ -20,7 +20,7 @@ bool is_valid_field_name(std::string_view name) {
   });
 }
 
-constexpr size_t kBlockBytes = 16;
+constexpr size_t kScanBlockBytes = 16;
 
 // Returns 1 for a control character other than tab, and 0 otherwise. It has no branches, so that it can be vectorised.
 uint8_t is_control(char c) {
@@ -32,14 +32,14 @@ uint8_t is_control(char c) {
 // Checks fixed-size blocks without an early exit, because compilers vectorise only such loops at -O2. Speed matters
 // because, with access control, every call carries a token of over 100 bytes.
 bool is_valid_field_value(std::string_view value) {
-  if (value.size() < kBlockBytes) return std::ranges::none_of(value, [](char c) { return is_control(c) != 0; });
-  std::array<uint8_t, kBlockBytes> found{};
-  for (size_t at = 0; at < value.size(); at += kBlockBytes) {
+  if (value.size() < kScanBlockBytes) return std::ranges::none_of(value, [](char c) { return is_control(c) != 0; });
+  std::array<uint8_t, kScanBlockBytes> found{};
+  for (size_t at = 0; at < value.size(); at += kScanBlockBytes) {
     // The last block overlaps the one before it.
-    const char* const block = value.data() + std::min(at, value.size() - kBlockBytes);
-    for (size_t i = 0; i < kBlockBytes; ++i) found[i] |= is_control(block[i]);
+    const char* const block = value.data() + std::min(at, value.size() - kScanBlockBytes);
+    for (size_t i = 0; i < kScanBlockBytes; ++i) found[i] |= is_control(block[i]);
   }
-  return found == std::array<uint8_t, kBlockBytes>{};
+  return found == std::array<uint8_t, kScanBlockBytes>{};
 }
 
 bool is_te_trailers(std::string_view value) {

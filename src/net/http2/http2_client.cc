@@ -26,15 +26,15 @@ namespace conclave::net {
 namespace {
 
 constexpr int32_t kStreamWindowBytes = 4 << 20;
-constexpr int32_t kConnectionWindowBytes = 16 << 20;
-constexpr size_t kHeaderListBytesMax = size_t{16} << 10;
-constexpr size_t kOutputBatchBytes = size_t{256} << 10;
-constexpr size_t kFlushBytesMax = size_t{1} << 20;
+constexpr int32_t kClientWindowBytes = 16 << 20;
+constexpr size_t kAnswerHeaderBytesMax = size_t{16} << 10;
+constexpr size_t kClientBatchBytes = size_t{256} << 10;
+constexpr size_t kClientFlushBytesMax = size_t{1} << 20;
 constexpr size_t kPageBytesMax = size_t{16} << 20;
 constexpr size_t kGoawayTextBytesMax = 200;
 constexpr Duration kConnectTimeout = std::chrono::seconds(5);
 // The connection is closed if the server leaves sent data unacknowledged for this long.
-constexpr Duration kAckTimeout = std::chrono::seconds(20);
+constexpr Duration kServerAckTimeout = std::chrono::seconds(20);
 
 nghttp2_nv header(std::string_view name, std::string_view value, uint8_t flags) {
   return {.name = const_cast<uint8_t*>(reinterpret_cast<const uint8_t*>(name.data())),
@@ -48,7 +48,7 @@ nghttp2_nv static_header(std::string_view name, std::string_view value) {
   return header(name, value, NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE);
 }
 
-std::string_view view(const uint8_t* data, size_t size) {
+std::string_view text_view(const uint8_t* data, size_t size) {
   return {reinterpret_cast<const char*>(data), size};
 }
 
@@ -343,7 +343,7 @@ class StreamingCall final : public ClientCall {
 
 void Stream::add_header(std::string_view name, std::string_view value) {
   header_list_bytes_ += name.size() + value.size() + 32;
-  if (header_list_bytes_ > kHeaderListBytesMax) return fail(grpc_code::kInternal, "response headers are too large");
+  if (header_list_bytes_ > kAnswerHeaderBytesMax) return fail(grpc_code::kInternal, "response headers are too large");
   if (name == ":status") {
     (void)std::from_chars(value.data(), value.data() + value.size(), http_status_);
   } else if (name == "content-type") {
@@ -458,13 +458,13 @@ struct Session::Callbacks {
         callbacks, [](nghttp2_session*, const nghttp2_frame* frame, const uint8_t* name, size_t name_size,
                       const uint8_t* value, size_t value_size, uint8_t, void* user_data) {
           if (Stream* stream = self(user_data).find(frame->hd.stream_id)) {
-            stream->add_header(view(name, name_size), view(value, value_size));
+            stream->add_header(text_view(name, name_size), text_view(value, value_size));
           }
           return 0;
         });
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(
         callbacks, [](nghttp2_session*, uint8_t, int32_t id, const uint8_t* data, size_t size, void* user_data) {
-          if (Stream* stream = self(user_data).find(id)) stream->on_data(view(data, size));
+          if (Stream* stream = self(user_data).find(id)) stream->on_data(text_view(data, size));
           return 0;
         });
     nghttp2_session_callbacks_set_on_frame_recv_callback(
@@ -483,7 +483,7 @@ struct Session::Callbacks {
     nghttp2_session_callbacks_set_send_data_callback(
         callbacks, [](nghttp2_session*, nghttp2_frame*, const uint8_t* head, size_t length, nghttp2_data_source* source,
                       void* user_data) {
-          self(user_data).scratch_.append(view(head, 9));
+          self(user_data).scratch_.append(text_view(head, 9));
           static_cast<Stream*>(source->ptr)->out().take(length, self(user_data).scratch_);
           return 0;
         });
@@ -510,9 +510,9 @@ Session::Session(Loop& loop, const std::string& host, uint16_t port)
   const std::array<nghttp2_settings_entry, 3> settings = {
       {{NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
        {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, static_cast<uint32_t>(kStreamWindowBytes)},
-       {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, static_cast<uint32_t>(kHeaderListBytesMax)}}};
+       {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, static_cast<uint32_t>(kAnswerHeaderBytesMax)}}};
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), settings.size());
-  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindowBytes);
+  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kClientWindowBytes);
 }
 
 Session::~Session() {
@@ -636,7 +636,8 @@ void Session::remove(Stream& stream) {
 void Session::on_frame(const nghttp2_frame& frame) {
   // nghttp2 reports a GOAWAY before it closes the refused streams, so their errors can include its text.
   if (frame.hd.type == NGHTTP2_GOAWAY && frame.goaway.error_code != NGHTTP2_NO_ERROR) {
-    goaway_text_ = view(frame.goaway.opaque_data, std::min<size_t>(frame.goaway.opaque_data_len, kGoawayTextBytesMax));
+    goaway_text_ =
+        text_view(frame.goaway.opaque_data, std::min<size_t>(frame.goaway.opaque_data_len, kGoawayTextBytesMax));
     while (!goaway_text_.empty() && goaway_text_.back() == '\n') goaway_text_.pop_back();
     requires_tls_ = frame.goaway.error_code == NGHTTP2_INADEQUATE_SECURITY && socket_->tls() == nullptr;
   }
@@ -662,9 +663,9 @@ void Session::on_connected() {
     return fail_connection("TLS: the server does not offer HTTP/2", reason::kTlsFailed);
   }
   connected_ = true;
-  socket_->set_ack_timeout(kAckTimeout);
+  socket_->set_ack_timeout(kServerAckTimeout);
   // Calls take turns only until their bytes are in the kernel, where a renewal would wait behind all of them.
-  socket_->set_unsent_max(kOutputBatchBytes);
+  socket_->set_unsent_max(kClientBatchBytes);
   socket_->read_next();
   request_flush();
 }
@@ -694,14 +695,14 @@ bool Session::send_output() {
     if (!unsent_output_.empty()) return true;
     flushed = taken;
   }
-  while (flushed < kFlushBytesMax) {
+  while (flushed < kClientFlushBytesMax) {
     scratch_.clear();
-    while (scratch_.size() < kOutputBatchBytes) {
+    while (scratch_.size() < kClientBatchBytes) {
       const uint8_t* data = nullptr;
       const ssize_t size = nghttp2_session_mem_send(session_, &data);
       if (size < 0) return false;
       if (size == 0) break;
-      scratch_.append(view(data, static_cast<size_t>(size)));
+      scratch_.append(text_view(data, static_cast<size_t>(size)));
     }
     if (scratch_.empty() || dead_) return true;
     const ByteView piece = scratch_;
@@ -711,7 +712,7 @@ bool Session::send_output() {
       unsent_output_.assign(piece.substr(taken));
       return true;
     }
-    if (piece.size() < kOutputBatchBytes) return true;
+    if (piece.size() < kClientBatchBytes) return true;
   }
   request_flush();  // Send the rest in the next turn.
   return true;

@@ -22,11 +22,11 @@ constexpr Duration kBackoffMax = std::chrono::seconds(1);
 constexpr Duration kRefusedBackoff = std::chrono::seconds(5);
 // How often that backoff looks for a greeting, which ends it.
 constexpr Duration kGreetingPollInterval = kBackoffMax / 2;
-constexpr Duration kConnectTimeout = std::chrono::seconds(2);
+constexpr Duration kPeerConnectTimeout = std::chrono::seconds(2);
 // The connect timeout is extended up to this many times during a DNS lookup, which a dead name server can slow down.
 constexpr int kTimeoutExtensionsMax = 15;
 // Drop a silent link early. After a partition heals, reconnecting is much faster than TCP's retransmission backoff.
-constexpr Duration kAckTimeout = std::chrono::seconds(3);
+constexpr Duration kSenderAckTimeout = std::chrono::seconds(3);
 
 bool is_bulk(env::Lane lane) {
   return lane == env::Lane::kBulk;
@@ -110,13 +110,13 @@ void PeerSender::connect() {
   const Address to = current_address();
   socket_ =
       tls_ ? connect_tls(loop_, *this, to.host, to.port, tls_, "") : TcpSocket::connect(loop_, *this, to.host, to.port);
-  set_timer(kConnectTimeout, &PeerSender::on_connect_timeout);
+  set_timer(kPeerConnectTimeout, &PeerSender::on_connect_timeout);
 }
 
 void PeerSender::on_connect_timeout() {
   const bool is_resolving = phase_ == Phase::kConnecting && socket_->is_resolving();
   if (is_resolving && ++timeout_extensions_ < kTimeoutExtensionsMax)
-    return set_timer(kConnectTimeout, &PeerSender::on_connect_timeout);
+    return set_timer(kPeerConnectTimeout, &PeerSender::on_connect_timeout);
   link_state_.connect_error = is_resolving ? CloseReason::kNameNotFound : CloseReason::kUnreachable;
   reconnect_after(next_backoff());
 }
@@ -127,7 +127,7 @@ void PeerSender::on_connected() {
     return refuse(PeerVerdict::kUntrusted);
   }
   phase_ = Phase::kAwaitingHello;
-  socket_->set_ack_timeout(kAckTimeout);
+  socket_->set_ack_timeout(kSenderAckTimeout);
   socket_->set_unsent_max(kBatchBytes);
   std::string hello = encode(PeerHello{.cluster = self_.cluster,
                                        .member = self_.id,

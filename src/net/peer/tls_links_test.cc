@@ -249,7 +249,7 @@ TEST_F(TlsServerTest, ShutdownCancelsCallsInFlight) {
 
 // ---- Links between servers ----
 
-struct RecordingReceiver final : env::NetworkReceiver {
+struct TlsReceiver final : env::NetworkReceiver {
   void on_frame(NodeId, ByteView frame) override {
     ++frames;
     bytes += frame.size();
@@ -272,7 +272,7 @@ class TlsPeersTest : public LoopTest {
     });
   }
   struct Machine {
-    RecordingReceiver receiver;
+    TlsReceiver receiver;
     std::unique_ptr<PeerLinks> links;
   };
   static std::string name_of(uint64_t id) { return "n" + std::to_string(id); }

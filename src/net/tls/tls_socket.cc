@@ -13,7 +13,7 @@ constexpr size_t kPlainRecordBytes = size_t{16} << 10;
 // This much is encrypted per write. Ciphertext that the kernel does not accept is buffered.
 constexpr size_t kEncryptBatchBytes = size_t{64} << 10;
 // Only a peer that requests key updates without reading the replies can reach this limit.
-constexpr size_t kUnsentBytesMax = size_t{512} << 10;
+constexpr size_t kTlsUnsentBytesMax = size_t{512} << 10;
 
 // Temporary buffers that all connections of a thread share.
 struct Scratch {
@@ -225,7 +225,7 @@ void TlsSocket::step(ByteView wire) {
   const bool was_handshake = session_->phase() == Phase::kHandshake;
   session_->receive(wire, plain, out);
   write_wire(out);
-  if (unsent_ciphertext_.size() > kUnsentBytesMax) {
+  if (unsent_ciphertext_.size() > kTlsUnsentBytesMax) {
     REACHED(net_tls_answers_unread);
     return end(CloseReason::kReset);
   }

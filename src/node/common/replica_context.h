@@ -14,23 +14,12 @@
 #include "node/common/features.h"
 #include "node/common/frame.h"
 #include "node/common/lease_clock.h"
+#include "node/common/replica_types.h"
 #include "node/common/write_window.h"
 #include "node/storage/storage_jobs.h"
 #include "raft/raft.h"
 
 namespace conclave::node {
-
-// Identifies a request. The host chooses it, and it must be unique among pending requests.
-using RequestId = uint64_t;
-
-enum class RequestRefusal : uint8_t {
-  kNoLeader,    // no leader was found before the deadline; not applied
-  kOverloaded,  // a queue on this server or on the leader is full; not applied
-  kTooLarge,    // the command exceeds the entry size limit
-  kNoSpace,     // the leader's disk is full; not applied
-  kTimedOut,    // a read or keep-alive was not confirmed before the deadline
-};
-[[nodiscard]] std::string_view to_string(RequestRefusal refusal);
 
 // The priority class of a write. Writes that free resources go first and are still accepted when others are refused, so
 // that a full queue or disk does not block its own remedy.

@@ -135,7 +135,8 @@ DirectoryContents DataDirectory::contents() const {
   return contents;
 }
 
-Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& clock, const RequestedIdentity& claim) {
+Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& clock, const RequestedIdentity& claim,
+                                          uint64_t segment_bytes) {
   RETURN_IF_ERROR(check_data_path(path));
   RETURN_IF_ERROR(make_directory(path));
   DataDirectory directory;
@@ -169,6 +170,7 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
   RETURN_IF_ERROR(write_identity(disk, directory.identity));
 
   const node::StorageOptions options{.owner = {.cluster = directory.identity.cluster, .node = directory.identity.node},
+                                     .segment_bytes = segment_bytes,
                                      .write_path = wal::WritePath::kProbe};
   auto opened = node::Storage::open(disk, clock, options);
   if (!opened && was_blank && opened.error().code == ErrorCode::kForeign) {

@@ -29,6 +29,7 @@
 #include "node/storage/storage.h"
 #include "server/data/identity.h"
 #include "server/formation/formation.h"
+#include "wal/segment_size.h"
 
 namespace conclave::server {
 
@@ -66,6 +67,7 @@ inline constexpr std::string_view kRestoringFile = "restoring";
 // Creates the directory if it is missing. Fails with kLocked if another server uses it, with the errors of
 // check_data_path() and check_identity(), or with kForeign, kMalformed, kVersion, kIo or kNoSpace.
 [[nodiscard]] Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& clock,
-                                                        const RequestedIdentity& claim);
+                                                        const RequestedIdentity& claim,
+                                                        uint64_t segment_bytes = wal::kSegmentBytesDefault);
 
 }  // namespace conclave::server

@@ -12,7 +12,7 @@
 namespace conclave::server {
 namespace {
 
-constexpr GroupId kGroup{1};
+constexpr GroupId kFirstGroup{1};
 
 class DataDirectoryTest : public testing::Test {
  protected:
@@ -26,14 +26,16 @@ class DataDirectoryTest : public testing::Test {
     added.cluster = added.identity.cluster;
     return added;
   }
-  Result<DataDirectory> open(const RequestedIdentity& claim) { return open_data_directory(path_, clock_, claim); }
+  Result<DataDirectory> open(const RequestedIdentity& claim) {
+    return open_data_directory(path_, clock_, claim, wal::kSegmentBytesSmall);
+  }
   // Writes the first record of a new cluster.
   void record(DataDirectory& data) {
     const std::vector<NodeId> self{data.identity.node};
-    data.opened.storage->add(
-        node::PersistJob{.group = kGroup,
-                         .sequence = WriteSequence(1),
-                         .batch = node::Storage::bootstrap_batch(kGroup, self.front(), Membership::of_voters(self))});
+    data.opened.storage->add(node::PersistJob{
+        .group = kFirstGroup,
+        .sequence = WriteSequence(1),
+        .batch = node::Storage::bootstrap_batch(kFirstGroup, self.front(), Membership::of_voters(self))});
     std::vector<node::StorageResult> results;
     ASSERT_TRUE(data.opened.storage->work(results));
   }
@@ -148,7 +150,7 @@ TEST_F(DataDirectoryTest, LostDataDoesNotCountAsEmpty) {
   }
   const auto after = open(claim("n1", 7));
   EXPECT_FALSE(after->has_lost_data);
-  EXPECT_EQ(after->opened.replicas.at(kGroup).recovered.certainty, StateCertainty::kCertain);
+  EXPECT_EQ(after->opened.replicas.at(kFirstGroup).recovered.certainty, StateCertainty::kCertain);
 }
 
 TEST_F(DataDirectoryTest, ASnapshotWithoutItsLogIsALoss) {

@@ -45,14 +45,14 @@ LocalStorage::LocalStorage(DataDirectory data, net::Loop& loop, OnResult on_resu
 }
 
 void LocalStorage::reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim,
-                          std::function<void(DirectoryContents)> done) {
+                          uint64_t segment_bytes, std::function<void(DirectoryContents)> done) {
   recovered_.reset();
   const std::shared_ptr<StorageThreads> old_threads = std::move(threads_);
   const auto data = std::make_shared<DataDirectory>();
   run_file_work(
-      [old_threads, data, path, &clock, claim] {
+      [old_threads, data, path, &clock, claim, segment_bytes] {
         old_threads->close();
-        Result<DataDirectory> opened = open_data_directory(path, clock, claim);
+        Result<DataDirectory> opened = open_data_directory(path, clock, claim, segment_bytes);
         if (!opened)
           exit_after_failure("directory_not_reopened", "cannot open the data directory again; exiting", opened.error());
         *data = std::move(*opened);

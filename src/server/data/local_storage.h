@@ -25,7 +25,7 @@ class LocalStorage {
 
   // Closes the directory and opens it again, once the small files are written. There may be no job or other write until
   // `done` is called. The process ends if it fails.
-  void reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim,
+  void reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim, uint64_t segment_bytes,
               std::function<void(DirectoryContents)> done);
   // It is valid until reopen(), and is not for use on the loop's thread.
   [[nodiscard]] env::Disk& disk() { return *disk_; }

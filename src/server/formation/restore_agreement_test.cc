@@ -9,12 +9,12 @@
 namespace conclave::server {
 namespace {
 
-constexpr int64_t kNow = kWallMicrosecondsMin;
+constexpr int64_t kWallNow = kWallMicrosecondsMin;
 
 class RestoreAgreementTest : public testing::Test {
  protected:
   // The servers get the ids 1, 2 and 3 in the order of their start.
-  RestoreAgreement& start(int64_t clock = kNow) {
+  RestoreAgreement& start(int64_t clock = kWallNow) {
     clocks.push_back(clock);
     return servers.emplace_back(options_of(clocks.size(), 100 + clocks.size()), clock);
   }
@@ -39,10 +39,10 @@ class RestoreAgreementTest : public testing::Test {
 };
 
 TEST_F(RestoreAgreementTest, AllBeginOneGenerationAtTheHighestClock) {
-  for (const int64_t ahead : {0, 9, 4}) start(kNow + ahead);
+  for (const int64_t ahead : {0, 9, 4}) start(kWallNow + ahead);
   talk_for(std::chrono::milliseconds(300));
   const Offer offer = servers[0].agreed().value_or(Offer());
-  EXPECT_EQ(offer.revision, kNow + 9);
+  EXPECT_EQ(offer.revision, kWallNow + 9);
   for (const RestoreAgreement& server : servers) EXPECT_EQ(server.agreed(), offer);
 }
 
@@ -60,21 +60,21 @@ TEST_F(RestoreAgreementTest, AMajorityWaitsAMomentForTheRest) {
 TEST_F(RestoreAgreementTest, AProcessThatTheOfferDoesNotListNeverBeginsIt) {
   for (int count = 0; count < 3; ++count) start();
   talk_for(std::chrono::milliseconds(300));
-  RestoreAgreement restarted(options_of(3, 999), kNow);
+  RestoreAgreement restarted(options_of(3, 999), kWallNow);
   restarted.on_presence(NodeId(1), {.prepared = servers[0].own()});
   restarted.on_presence(NodeId(2), {.generation = servers[0].agreed().value_or(Offer()).generation});
   EXPECT_FALSE(restarted.agreed());
 }
 
 TEST_F(RestoreAgreementTest, OneWrongClockDecidesNothing) {
-  start(kNow + 10 * kClockSpreadMax);
+  start(kWallNow + 10 * kClockSpreadMax);
   start();
   talk_for(2 * kLateServerGracePeriod);
   EXPECT_FALSE(servers[1].agreed());
   EXPECT_TRUE(servers[1].are_clocks_apart());
   start();
   talk_for(2 * kLateServerGracePeriod);
-  EXPECT_EQ(servers[1].agreed().value_or(Offer()).revision, kNow);
+  EXPECT_EQ(servers[1].agreed().value_or(Offer()).revision, kWallNow);
   EXPECT_FALSE(servers[0].agreed());
 }
 

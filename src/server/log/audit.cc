@@ -8,7 +8,7 @@ namespace conclave::server {
 namespace {
 
 // Logged text is truncated, because a key can exceed a MiB and an unauthorised caller must not be able to fill the log.
-constexpr size_t kTextBytesMax = 1024;
+constexpr size_t kAuditTextBytesMax = 1024;
 constexpr size_t kCharacterBytesMax = 4;
 
 // Returns the size of the first UTF-8 character, or zero if the bytes do not start with a valid one.
@@ -23,7 +23,7 @@ size_t first_character_size(ByteView bytes) {
 
 std::string audit_text(ByteView bytes) {
   std::string text;
-  for (ByteView rest = bytes.substr(0, kTextBytesMax); !rest.empty();) {
+  for (ByteView rest = bytes.substr(0, kAuditTextBytesMax); !rest.empty();) {
     if (const size_t size = first_character_size(rest); size > 0 && rest.front() != '\\') {
       text += rest.substr(0, size);
       rest.remove_prefix(size);
@@ -32,7 +32,7 @@ std::string audit_text(ByteView bytes) {
       rest.remove_prefix(1);
     }
   }
-  if (bytes.size() > kTextBytesMax) text += "...";
+  if (bytes.size() > kAuditTextBytesMax) text += "...";
   return text;
 }
 

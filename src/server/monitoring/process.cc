@@ -8,7 +8,7 @@
 namespace conclave::server {
 namespace {
 
-double seconds(const timeval& time) {
+double cpu_seconds_of(const timeval& time) {
   return static_cast<double>(time.tv_sec) + static_cast<double>(time.tv_usec) / 1e6;
 }
 
@@ -17,7 +17,8 @@ double seconds(const timeval& time) {
 api::ProcessMetrics process_metrics() {
   api::ProcessMetrics metrics;
   rusage used{};
-  if (::getrusage(RUSAGE_SELF, &used) == 0) metrics.cpu_seconds = seconds(used.ru_utime) + seconds(used.ru_stime);
+  if (::getrusage(RUSAGE_SELF, &used) == 0)
+    metrics.cpu_seconds = cpu_seconds_of(used.ru_utime) + cpu_seconds_of(used.ru_stime);
   // The file starts with the virtual size and the resident size, in pages.
   std::ifstream file("/proc/self/statm");
   uint64_t whole = 0;

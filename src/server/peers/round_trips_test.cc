@@ -10,19 +10,19 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-constexpr NodeId kA{1};
-constexpr NodeId kB{2};
+constexpr NodeId kNear{1};
+constexpr NodeId kFar{2};
 
 // Simulates two servers. The test delivers their frames.
-struct TwoServers {
+struct PingingServers {
   std::deque<std::pair<NodeId, std::string>> sent_frames;  // senders and frames
   RoundTripMonitor a{uint64_t{7} << 16, [this](NodeId to, std::string frame) {
-                       EXPECT_EQ(to, kB);
-                       sent_frames.emplace_back(kA, std::move(frame));
+                       EXPECT_EQ(to, kFar);
+                       sent_frames.emplace_back(kNear, std::move(frame));
                      }};
   RoundTripMonitor b{uint64_t{9} << 16, [this](NodeId to, std::string frame) {
-                       EXPECT_EQ(to, kA);
-                       sent_frames.emplace_back(kB, std::move(frame));
+                       EXPECT_EQ(to, kNear);
+                       sent_frames.emplace_back(kFar, std::move(frame));
                      }};
   Instant now{seconds(100)};
 
@@ -32,10 +32,10 @@ struct TwoServers {
     now += after;
     const auto [from, frame] = sent_frames.front();
     sent_frames.pop_front();
-    (from == kA ? b : a).on_frame(now, from, frame);
+    (from == kNear ? b : a).on_frame(now, from, frame);
   }
   void poll() {
-    const std::array links = {net::PeerLinkState{.id = kB, .connected = true}};
+    const std::array links = {net::PeerLinkState{.id = kFar, .connected = true}};
     a.poll(now, links);
   }
   [[nodiscard]] uint64_t sample_count() const {
@@ -46,14 +46,14 @@ struct TwoServers {
 };
 
 TEST(RoundTripsTest, AnAnswerIsCountedByHowLongItTook) {
-  TwoServers pair;
-  pair.a.on_link_up(pair.now, kB);
+  PingingServers pair;
+  pair.a.on_link_up(pair.now, kFar);
   pair.deliver(milliseconds(1));
   pair.deliver(milliseconds(2));
   EXPECT_TRUE(pair.sent_frames.empty());
   const auto metrics = pair.a.metrics();
   ASSERT_EQ(metrics.size(), 1U);
-  EXPECT_EQ(metrics[0].peer, kB);
+  EXPECT_EQ(metrics[0].peer, kFar);
   // Bucket 5 covers 1.6 ms to 3.2 ms.
   EXPECT_EQ(metrics[0].counts[5], 1U);
   EXPECT_EQ(metrics[0].count(), 1U);
@@ -62,7 +62,7 @@ TEST(RoundTripsTest, AnAnswerIsCountedByHowLongItTook) {
 }
 
 TEST(RoundTripsTest, PingsPeriodicallyAndOnANewLink) {
-  TwoServers pair;
+  PingingServers pair;
   pair.poll();
   EXPECT_EQ(pair.sent_frames.size(), 1U);
   pair.now += kPingInterval - milliseconds(1);
@@ -71,16 +71,16 @@ TEST(RoundTripsTest, PingsPeriodicallyAndOnANewLink) {
   pair.now += milliseconds(1);
   pair.poll();
   EXPECT_EQ(pair.sent_frames.size(), 2U);
-  pair.a.on_link_up(pair.now, kB);
+  pair.a.on_link_up(pair.now, kFar);
   EXPECT_EQ(pair.sent_frames.size(), 3U);
-  const std::array broken = {net::PeerLinkState{.id = kB}};
+  const std::array broken = {net::PeerLinkState{.id = kFar}};
   pair.now += kPingInterval;
   pair.a.poll(pair.now, broken);
   EXPECT_EQ(pair.sent_frames.size(), 3U) << "nothing would arrive";
 }
 
 TEST(RoundTripsTest, OnlyTheNewestPingIsAnsweredAndOnce) {
-  TwoServers pair;
+  PingingServers pair;
   pair.poll();
   pair.now += kPingInterval;
   pair.poll();
@@ -91,14 +91,14 @@ TEST(RoundTripsTest, OnlyTheNewestPingIsAnsweredAndOnce) {
   const std::string answer = pair.sent_frames.front().second;
   pair.deliver(milliseconds(1));
   EXPECT_EQ(pair.sample_count(), 1U);
-  pair.a.on_frame(pair.now, kB, answer);
+  pair.a.on_frame(pair.now, kFar, answer);
   EXPECT_EQ(pair.sample_count(), 1U);
   pair.a.on_frame(pair.now, NodeId(3), answer);
   EXPECT_EQ(pair.sample_count(), 1U) << "of somebody else";
 }
 
 TEST(RoundTripsTest, RemovedPeersAreForgotten) {
-  TwoServers pair;
+  PingingServers pair;
   pair.poll();
   EXPECT_EQ(pair.a.metrics().size(), 1U);
   pair.a.poll(pair.now, {});
@@ -106,16 +106,16 @@ TEST(RoundTripsTest, RemovedPeersAreForgotten) {
 }
 
 TEST(RoundTripsTest, OddFramesAreNothing) {
-  TwoServers pair;
+  PingingServers pair;
   pair.poll();
   const std::string ping = pair.sent_frames.front().second;
   pair.sent_frames.clear();
-  for (size_t cut = 1; cut < ping.size(); ++cut) pair.b.on_frame(pair.now, kA, ping.substr(0, cut));
-  pair.b.on_frame(pair.now, kA, ping + "x");
+  for (size_t cut = 1; cut < ping.size(); ++cut) pair.b.on_frame(pair.now, kNear, ping.substr(0, cut));
+  pair.b.on_frame(pair.now, kNear, ping + "x");
   std::string odd = ping;
   odd[1] = 3;
-  pair.b.on_frame(pair.now, kA, odd);
-  pair.b.on_frame(pair.now, kA, ping.substr(0, 2) + std::string(8, '\0'));
+  pair.b.on_frame(pair.now, kNear, odd);
+  pair.b.on_frame(pair.now, kNear, ping.substr(0, 2) + std::string(8, '\0'));
   EXPECT_TRUE(pair.sent_frames.empty());
 }
 

@@ -20,7 +20,10 @@ Result<int64_t> make_empty_cluster(const EmptyClusterOptions& options) {
   // Start in term 2, because servers take term 1 to mean that the cluster is still being created.
   ASSIGN_OR_RETURN(
       const RebuiltCluster cluster,
-      rebuild_cluster(keyspace, {.data = options.data, .name = options.name, .servers = servers}, origin, Term(2)));
+      rebuild_cluster(
+          keyspace,
+          {.data = options.data, .name = options.name, .servers = servers, .segment_bytes = options.segment_bytes},
+          origin, Term(2)));
   return cluster.revision;
 }
 

@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "base/error.h"
+#include "wal/segment_size.h"
 
 namespace conclave::server {
 
@@ -19,6 +20,7 @@ struct EmptyClusterOptions {
   std::string join;  // the cluster's --join list; empty for a single server
   // The revisions start above this one (formation/first_revision.h). It must be the same for all servers.
   int64_t above = 0;
+  uint64_t segment_bytes = wal::kSegmentBytesDefault;
 };
 // Creates the directory of one server, and returns a revision that the cluster will start above.
 [[nodiscard]] Result<int64_t> make_empty_cluster(const EmptyClusterOptions& options);

@@ -78,6 +78,7 @@ Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewSe
   RETURN_IF_ERROR(write_origin(*disk, {.kind = Origin::Kind::kPrepared}));
   ASSIGN_OR_RETURN(auto opened, node::Storage::open(*disk, clock,
                                                     {.owner = {.cluster = identity.cluster, .node = identity.node},
+                                                     .segment_bytes = server.segment_bytes,
                                                      .write_path = wal::WritePath::kBuffered}));
   RETURN_IF_ERROR(write_prepared_state(*opened.storage, identity.node, keyspace, begun.revision, metadata));
   RETURN_IF_ERROR(write_identity(*disk, identity));

@@ -13,6 +13,7 @@
 #include "keyspace/keyspace.h"
 #include "server/data/identity.h"
 #include "server/formation/first_revision.h"
+#include "wal/segment_size.h"
 
 namespace conclave::server {
 
@@ -22,6 +23,7 @@ struct NewServer {
   std::string name;
   std::vector<JoinEntry> servers;  // all servers of the new cluster, including this one
   std::string move_old_to;         // if set, `data` need not be empty (old_directory.h)
+  uint64_t segment_bytes = wal::kSegmentBytesDefault;
 };
 struct OldState {
   ClusterId cluster;

@@ -213,11 +213,13 @@ Result<RebuiltCluster> recover(const RecoverOptions& options) {
   const RecoveredState& recovered = opened.found.recovered;
   // Start in a term that no entry of the old cluster has.
   const Term term = std::max(recovered.vote.term, recovered.last.term).next();
-  return rebuild_cluster(keyspace, {.data = options.data, .name = options.name, .servers = servers},
-                         {.cluster = ClusterId(opened.identity.cluster.value() ^ opened.generation),
-                          .last = {.term = recovered.last.term, .index = index},
-                          .above = options.above},
-                         term);
+  return rebuild_cluster(
+      keyspace,
+      {.data = options.data, .name = options.name, .servers = servers, .segment_bytes = options.segment_bytes},
+      {.cluster = ClusterId(opened.identity.cluster.value() ^ opened.generation),
+       .last = {.term = recovered.last.term, .index = index},
+       .above = options.above},
+      term);
 }
 
 }  // namespace conclave::server

@@ -13,6 +13,7 @@
 #include "base/membership.h"
 #include "server/data/identity.h"
 #include "server/recovery/rebuild_cluster.h"
+#include "wal/segment_size.h"
 
 namespace conclave::server {
 
@@ -64,6 +65,7 @@ struct RecoverOptions {
   std::string join;   // the new cluster's --join list, identical on all servers
   int64_t above = 0;  // for a clock that cannot be used (formation/first_revision.h), identical on all servers
   std::function<void(const std::string&)> warn;  // gets the warnings_about() the source; may be null
+  uint64_t segment_bytes = wal::kSegmentBytesDefault;
 };
 // Creates the data directory of one server of the new cluster. Use the same survivor for every server, so that all get
 // the same state and cluster id.

@@ -27,10 +27,13 @@ Result<RebuiltCluster> restore(const RestoreOptions& options) {
   const OldState origin{
       .cluster = saved.id, .last = {.term = Term(1), .index = saved.keyspace->applied()}, .above = options.above};
   // Start in term 2, because servers take term 1 to mean that the cluster is still being created.
-  return rebuild_cluster(
-      *saved.keyspace,
-      {.data = options.data, .name = options.name, .servers = servers, .move_old_to = options.move_old_to}, origin,
-      Term(2));
+  return rebuild_cluster(*saved.keyspace,
+                         {.data = options.data,
+                          .name = options.name,
+                          .servers = servers,
+                          .move_old_to = options.move_old_to,
+                          .segment_bytes = options.segment_bytes},
+                         origin, Term(2));
 }
 
 }  // namespace conclave::server

@@ -7,6 +7,7 @@
 
 #include "base/error.h"
 #include "server/recovery/rebuild_cluster.h"
+#include "wal/segment_size.h"
 
 namespace conclave::server {
 
@@ -28,6 +29,7 @@ struct RestoreOptions {
   // For a clock that cannot be used (formation/first_revision.h). It must be the same for all servers.
   int64_t above = 0;
   std::string move_old_to;  // if set, `data` need not be empty (old_directory.h)
+  uint64_t segment_bytes = wal::kSegmentBytesDefault;
 };
 // Creates the data directory of one server of the new cluster. Use the same file for every server.
 [[nodiscard]] Result<RebuiltCluster> restore(const RestoreOptions& options);

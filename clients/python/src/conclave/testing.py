@@ -4,7 +4,7 @@
         client = server.connect()
 
 The server is the program that CONCLAVE_BINARY names, or else `conclave` on the PATH. It listens on free ports of loopback, and keeps
-256 MiB in the directory for temporary files. Under pytest, ask for the fixture `conclave_client` or `conclave_server` instead.
+36 MiB in the directory for temporary files. Under pytest, ask for the fixture `conclave_client` or `conclave_server` instead.
 """
 import contextlib
 import os
@@ -35,6 +35,8 @@ class Server:
         self._clients = contextlib.ExitStack()
         # The server would take these for flags.
         environment = {name: value for name, value in os.environ.items() if not name.startswith("CONCLAVE_")}
+        # Older servers ignore this variable, but would refuse its flag.
+        environment["CONCLAVE_LOG_SEGMENT_MIB"] = "9"
         # In a session of its own, it outlasts Ctrl-C for long enough to clean up.
         self._keeper = subprocess.Popen([sys.executable, "-I", str(pathlib.Path(__file__).with_name("_server_keeper.py")), binary, *flags],
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment, start_new_session=True)

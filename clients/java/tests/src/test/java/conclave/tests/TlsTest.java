@@ -44,7 +44,8 @@ class TlsTest {
     cert("issue", "tester", "--client");
     Process server =
         new ProcessBuilder("setpriv", "--pdeathsig", "KILL", BINARY, "start", "--data", "data", "--client-listen", "127.0.0.1:0",
-            "--peer-listen", "127.0.0.1:0", "--client-cert", "server-n1.pem", "--client-key", "server-n1.key", "--client-ca", "ca.pem")
+            "--peer-listen", "127.0.0.1:0", "--log-segment-mib", "9",
+            "--client-cert", "server-n1.pem", "--client-key", "server-n1.key", "--client-ca", "ca.pem")
         .directory(directory.toFile()).redirectError(directory.resolve("log").toFile()).start();
     try {
       String ready = server.inputReader(UTF_8).readLine();

@@ -1,0 +1,29 @@
+# The libraries' conformance suite, as one test for each class of scenarios, so that they run side by side.
+set(conformance_runner ${PROJECT_SOURCE_DIR}/clients/conformance/runner.py)
+
+# The classes are read from the runner, so that a new one cannot be forgotten here.
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${conformance_runner})
+file(READ ${conformance_runner} conformance_classes)
+string(REGEX MATCH "__all__ = [^]]*" conformance_classes "${conformance_classes}")
+string(REGEX MATCHALL "[A-Z][A-Za-z0-9]*" conformance_classes "${conformance_classes}")
+if(NOT Faults IN_LIST conformance_classes)
+  message(FATAL_ERROR "${conformance_runner} no longer lists its classes in __all__")
+endif()
+# `make links` runs this one.
+list(REMOVE_ITEM conformance_classes LongLinks)
+
+# conclave_conformance(NAME DRIVER [FLAGS flag ...] [WITHOUT class ...]) adds the tests NAME.CLASS, and lists them in the variable NAME.
+# WITHOUT names the classes that have no scenario for this library.
+function(conclave_conformance name driver)
+  cmake_parse_arguments(ARG "" "" "FLAGS;WITHOUT" ${ARGN})
+  set(tests "")
+  foreach(class IN LISTS conformance_classes)
+    if(NOT class IN_LIST ARG_WITHOUT)
+      add_test(NAME ${name}.${class}
+        COMMAND /usr/bin/python3 ${conformance_runner} --conclave $<TARGET_FILE:conclave> --driver "${driver}" ${ARG_FLAGS} ${class})
+      list(APPEND tests ${name}.${class})
+    endif()
+  endforeach()
+  set_tests_properties(${tests} PROPERTIES LABELS interop TIMEOUT 600 SKIP_RETURN_CODE 77 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+  set(${name} ${tests} PARENT_SCOPE)
+endfunction()
