@@ -49,7 +49,7 @@ class Setup(unittest.TestCase):
         (self.home / "bin" / name).chmod(0o755)
 
     def have_all_for_the_server_but(self, header):
-        for name in "cmake", "ninja", "protoc":
+        for name in "cmake", "ninja", "protoc", "ccache":
             self.program(name)
         self.program("g++", f"[[ $(cat) != *'<{header}>'* ]]")
 
@@ -71,7 +71,7 @@ class Setup(unittest.TestCase):
 
     def test_each_purpose_adds_to_the_one_before(self):
         before = set()
-        for purpose, added in [("server", {"g++", "libasio-dev"}), ("test", {"libgtest-dev", "etcd-client", "ccache"}), ("all", HEAVY),
+        for purpose, added in [("server", {"g++", "libasio-dev", "ccache"}), ("test", {"libgtest-dev", "etcd-client"}), ("all", HEAVY),
                                ("lint", {"clang-tidy-19", "clang-format-19"}), ("developer", {"clang-19"})]:
             now = self.installed_for(purpose)
             self.assertLessEqual(before, now, purpose)

@@ -49,7 +49,7 @@ class SegmentSize(Shell):
             server = self.start("start", "--data", "data", *PORTS, *flags)
             self.conclave("kv", "put", "k", "v", "--endpoints", re.search(r"ready client=(\S+)", server.wait_for("ready "))[1])
             server.stop()
-            self.assertEqual(set(segment_mib(self.directory / "data")), {64})
+            self.assertEqual({size for size in segment_mib(self.directory / "data") if size >= 1}, {64}, "sealed ones are shorter")
 
     def test_each_command_that_makes_a_directory_takes_the_size(self):
         (server,) = self.start_cluster().servers

@@ -99,8 +99,10 @@ Outcome<DevCluster> DevCluster::plan(const DevOptions& options) {
   }
   if (saved_peer_ports.empty() && options.is_for_import) {
     for (const DevServer& server : cluster.servers_) {
-      const auto made = server::make_empty_cluster(
-          {.data = options.directory + "/" + server.name, .name = server.name, .join = cluster.join_list()});
+      const auto made = server::make_empty_cluster({.data = options.directory + "/" + server.name,
+                                                    .name = server.name,
+                                                    .join = cluster.join_list(),
+                                                    .segment_bytes = wal::kSegmentBytesSmall});
       if (!made) return failed(kLocalIo, made.error().message);
     }
   }
