@@ -74,13 +74,13 @@ function(conclave_library name)
   conclave_precompile(${name} product)
 endfunction()
 
-# conclave_test(NAME SOURCES a_test.cc ... DEPENDS ... [TIMEOUT seconds] [LABELS l] [WORKING_DIRECTORY d] [CPU_BOUND])
-# One GoogleTest binary; ctest sees each of its tests.
+# conclave_test(NAME SOURCES a_test.cc ... DEPENDS ... [TIMEOUT seconds] [LONG filter | NIGHTLY filter] [WORKING_DIRECTORY d] [CPU_BOUND])
+# One GoogleTest binary; ctest sees each of its tests. Those that match the GoogleTest filter belong to that tier (tiers.cmake).
 function(conclave_test name)
   if(NOT CONCLAVE_TESTS OR (CONCLAVE_SANITIZE STREQUAL "thread" AND NOT CMAKE_CURRENT_SOURCE_DIR MATCHES "/(net|client|server|cli)$"))
     return()
   endif()
-  cmake_parse_arguments(ARG "CPU_BOUND" "TIMEOUT;WORKING_DIRECTORY" "SOURCES;DEPENDS;LABELS;${CONCLAVE_BATCH_LISTS}" ${ARGN})
+  cmake_parse_arguments(ARG "CPU_BOUND" "TIMEOUT;LONG;NIGHTLY;WORKING_DIRECTORY" "SOURCES;DEPENDS;${CONCLAVE_BATCH_LISTS}" ${ARGN})
   if(NOT ARG_TIMEOUT)
     set(ARG_TIMEOUT 300)
   endif()
@@ -97,8 +97,14 @@ function(conclave_test name)
     target_compile_options(${name} PRIVATE -O0)
     conclave_precompile(${name} tests)
   endif()
-  gtest_discover_tests(${name} DISCOVERY_MODE PRE_TEST WORKING_DIRECTORY ${ARG_WORKING_DIRECTORY}
-    TEST_PREFIX "${name}." PROPERTIES TIMEOUT ${ARG_TIMEOUT} LABELS "${ARG_LABELS}")
+  set(discovery ${name} DISCOVERY_MODE PRE_TEST WORKING_DIRECTORY ${ARG_WORKING_DIRECTORY} TEST_PREFIX "${name}.")
+  gtest_discover_tests(${discovery} TEST_FILTER "*-${ARG_LONG}:${ARG_NIGHTLY}" PROPERTIES TIMEOUT ${ARG_TIMEOUT})
+  foreach(tier LONG NIGHTLY)
+    string(TOLOWER ${tier} label)
+    if(ARG_${tier})
+      gtest_discover_tests(${discovery} TEST_FILTER "${ARG_${tier}}" PROPERTIES TIMEOUT ${ARG_TIMEOUT} LABELS ${label})
+    endif()
+  endforeach()
 endfunction()
 
 # conclave_binary(NAME SOURCES ... DEPENDS ...): an executable directly in build/<preset>/.

@@ -1,8 +1,8 @@
 # The three tiers of CTest's tests (docs/internals/testing.md). A test belongs to `./test` unless it is named in a call of
 # conclave_long_tests, which leaves it to CI, or of conclave_nightly_tests. tests/tiers_test.py checks that it has one tier.
 #
-# ./test gives CTest three slots for each core, because most tests of real servers wait more than they compute. A test
-# that puts servers under load sets PROCESSORS to 2.
+# ./test gives CTest four slots for each core, because most tests of real servers wait more than they compute. A test
+# that puts servers under load, compiles or starts JVMs sets PROCESSORS to 2. A browser counts 3, and only one runs at a time.
 
 # What only these tiers run, and so the default target does not build.
 add_custom_target(long_test_programs)

@@ -15,12 +15,13 @@ conclave_library(conclave_keyspace_model
 conclave_test(keyspace_model_test CPU_BOUND
   SOURCES model_test.cc
   DEPENDS conclave_keyspace_model
-  TIMEOUT 600)
+  TIMEOUT 600 NIGHTLY "Shards/*/2:Shards/*/3:Shards/*/4:Shards/*/5:Shards/*/6:Shards/*/7")
 
 conclave_test(keyspace_test
   SOURCES interface_test.cc common/key_set_test.cc store/key_tree_test.cc keyspace_test.cc store/range_cost_test.cc common/requests_test.cc watch/watch_test.cc
     commands/purpose_test.cc tables/namespaces_test.cc
-  DEPENDS conclave_keyspace_model)
+  DEPENDS conclave_keyspace_model
+  LONG "Namespaces.TheRangesAreExactly*")
 
 # Prints one number that every compiler and optimisation level must agree on.
 conclave_binary(keyspace_digest SOURCES testing/digest_main.cc DEPENDS conclave_keyspace_model)

@@ -19,8 +19,8 @@ set(java_tests java_client.junit java_client.fallback java_client.outside)
 set_tests_properties(java_client.build ${java_tests} PROPERTIES LABELS interop TIMEOUT 1200 COST 200
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 list(APPEND java_tests ${java_client.conformance})
-set_tests_properties(java_client.build PROPERTIES FIXTURES_SETUP java_client PROCESSORS 2)
-set_tests_properties(${java_tests} PROPERTIES FIXTURES_REQUIRED java_client)
+set_tests_properties(java_client.build PROPERTIES FIXTURES_SETUP java_client PROCESSORS 3)
+set_tests_properties(${java_tests} PROPERTIES FIXTURES_REQUIRED java_client PROCESSORS 2)
 # Two Mavens must not download into one repository at the same time.
 set_tests_properties(java_client.junit java_client.outside PROPERTIES RESOURCE_LOCK maven)
 conclave_long_tests(java_client.build ${java_tests})

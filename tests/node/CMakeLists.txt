@@ -1,5 +1,5 @@
 conclave_library(conclave_node_crash SOURCES cluster.cc DEPENDS conclave_node conclave_proto conclave_sim_node conclave_trace_disk)
 conclave_test(node_crash_test CPU_BOUND
   SOURCES crash_points_test.cc
-  DEPENDS conclave_node_crash TIMEOUT 900)
+  DEPENDS conclave_node_crash TIMEOUT 900 LONG "CrashPoints.Snapshot*:CrashPoints.Membership*")
 conclave_test(node_membership_test SOURCES membership_test.cc DEPENDS conclave_node_crash)
