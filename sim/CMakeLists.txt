@@ -34,15 +34,15 @@ conclave_library(conclave_sim_node
     coordination/queue_worker.cc coordination/session_clients.cc coordination/session_link.cc coordination/session_operator.cc
     namespaces/limits_check.cc namespaces/recount.cc namespaces/suite.cc namespaces/teams.cc node/lock_check.cc node/lock_clients.cc
     coordination/session_owner.cc node/lease_lateness.cc node/node_check.cc node/node_cluster.cc node/node_server.cc
-    node/service_host.cc node/upkeep_suite.cc spares/check.cc spares/operator.cc spares/suite.cc quorum/suite.cc
+    node/service_host.cc node/starts_suite.cc node/upkeep_suite.cc spares/check.cc spares/operator.cc spares/suite.cc quorum/suite.cc
     schedules/check.cc schedules/runs_check.cc schedules/suite.cc schedules/worker.cc timeline/check.cc timeline/reader.cc
     timeline/suite.cc all/meetings.cc all/suite.cc
   DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto)
 
 # Which cluster a directory belongs to, under an operator who makes mistakes.
 conclave_library(conclave_sim_formation
-  SOURCES formation/check.cc formation/operator.cc formation/process.cc formation/suite.cc formation/world.cc
-  DEPENDS conclave_formation conclave_raft_testing conclave_sim)
+  SOURCES formation/check.cc formation/operator.cc formation/process.cc formation/suite.cc formation/volumes_suite.cc formation/world.cc
+  DEPENDS conclave_formation conclave_node conclave_raft_testing conclave_sim)
 
 # Whole clusters in fixed steps, under running clients: restores, recoveries, promotions, the moves of a namespace, and bad workers.
 conclave_library(conclave_sim_regions
@@ -91,6 +91,7 @@ if(CONCLAVE_SANITIZE)
   set(hostile_range --seeds 1-10 --seconds 30)
   set(access_range --seeds 1-3 --seconds 20)
   set(graphs_range --seeds 1-300)
+  set(starts_range --seeds 9-16 --seconds 60)
   set(quorum_range --seeds 1-10)
   set(spares_range --seeds 4-10 --seconds 180)
   set(timeline_range --seeds 9-13 --seconds 60)
@@ -109,6 +110,7 @@ else()
   set(hostile_range --seeds 1-60 --seconds 30)
   set(access_range --seeds 1-20 --seconds 20 --coverage)
   set(graphs_range)
+  set(starts_range --seeds 1-200 --seconds 60 --coverage)
   set(quorum_range --seeds 1-500 --coverage)
   set(spares_range --seeds 1-150 --seconds 180 --coverage)
   set(timeline_range --seeds 1-100 --seconds 60)
@@ -120,10 +122,10 @@ else()
   set(all_range --seeds 1-300 --seconds 30 --coverage)
 endif()
 
-# simulation(NAME ARGUMENT ...): a test that runs `simulate`. A simulation has no deadline, so it yields the processor to
-# the tests of real servers beside it. One runs at a time, from the start on, and uses the time in which those wait.
+# simulation(NAME ARGUMENT ...): a test that runs `simulate`. One runs at a time, from the start on, beside the tests of real
+# servers, which mostly wait.
 function(simulation name)
-  add_test(NAME simulate.${name} COMMAND nice -n 19 $<TARGET_FILE:simulate> ${ARGN} --jobs 2)
+  add_test(NAME simulate.${name} COMMAND simulate ${ARGN} --jobs 2)
   set_tests_properties(simulate.${name} PROPERTIES TIMEOUT 1800 RESOURCE_LOCK simulation COST 1000)
 endfunction()
 
@@ -144,8 +146,11 @@ simulated_range(raft.graphs raft-graphs "--seeds;1-100" "${graphs_range}")
 simulated_range(node node "${few_seeds}" "${node_range}")
 # One replica's disk is damaged at random, and the replica must repair itself.
 simulated_range(node.damage node-damage "${few_seeds}" "${damage_range}")
+# Files are absent or unreadable for one boot, on any number of servers.
+simulated_range(node.starts node-starts "--seeds;1-8;--seconds;40" "${starts_range}")
+simulation(node.starts.twice node-starts --seeds 1-2 --seconds 20 --twice)
 # Writes must continue with a full disk, during member removal and during shutdown.
-simulation(node.upkeep node-upkeep)
+simulated_range(node.upkeep node-upkeep "--seeds;1-6" "--seeds;1-30")
 simulation(node.upkeep.catch_up node-upkeep --seed 1000161)
 # Spares replace dead voters, while scripts reboot all machines with permits.
 simulated_range(spares spares "--seeds;1-3;--seconds;90" "${spares_range}")
@@ -195,6 +200,9 @@ simulation(formation.restored_learners formation --seed 1010205 --seconds 120)
 simulation(formation.restore_before_first_election formation --seed 1016013 --seconds 120)
 simulation(formation.leader_not_in_the_list formation --seed 1020206 --seconds 120)
 simulation(formation.twice formation --seeds 1-2 --seconds 120 --twice)
+# Volumes that are not mounted or not readable for a while, and members that are removed and added again.
+simulated_range(volumes volumes "--seeds;1-10;--seconds;120" "${formation_range}")
+simulation(volumes.twice volumes --seeds 1-2 --seconds 120 --twice)
 simulated_range(recovery recovery "--seeds;1-4;--seconds;60" "${recovery_range}")
 simulation(recovery.twice recovery --seeds 1-2 --seconds 30 --twice)
 simulated_range(move move "--seeds;1-4;--seconds;60" "${move_range}")
@@ -205,12 +213,16 @@ simulation(workers.twice workers --seeds 1-2 --twice)
 # tests/client replays what this suite writes.
 simulation(vectors.twice vectors --seeds 1-2 --seconds 10 --twice)
 
+conclave_long_tests(simulate.layers.calm)
+
 # The seeds that once found a bug.
 foreach(suite raft node layers timeline all)
-  add_test(NAME simulate.${suite}.corpus COMMAND nice -n 19
+  add_test(NAME simulate.${suite}.corpus COMMAND
     ${CMAKE_CURRENT_SOURCE_DIR}/corpus_test.sh $<TARGET_FILE:simulate> ${suite} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${suite}.txt)
   set_tests_properties(simulate.${suite}.corpus PROPERTIES TIMEOUT 1800 COST 50)
 endforeach()
+conclave_long_tests(simulate.raft.corpus simulate.timeline.corpus)
+conclave_nightly_tests(simulate.node.corpus simulate.layers.corpus simulate.all.corpus)
 
 # Negative controls. Each demands the exit code of its violation (sim/run/runner.h), so that a usage error cannot pass.
 function(failing_simulation name exit_code)

@@ -11,9 +11,11 @@
 #include "sim/all/suite.h"
 #include "sim/coordination/layers_suite.h"
 #include "sim/formation/suite.h"
+#include "sim/formation/volumes_suite.h"
 #include "sim/move/suite.h"
 #include "sim/namespaces/suite.h"
 #include "sim/node/node_suite.h"
+#include "sim/node/starts_suite.h"
 #include "sim/node/upkeep_suite.h"
 #include "sim/quorum/suite.h"
 #include "sim/raft/raft_suite.h"
@@ -198,6 +200,7 @@ int simulate_main(int argc, char** argv) {
 int main(int argc, char** argv) {
   conclave::sim::add_node_suite();
   conclave::sim::add_upkeep_suite();
+  conclave::sim::add_starts_suite();
   conclave::sim::add_spares_suite();
   conclave::sim::add_quorum_suite();
   conclave::sim::add_layers_suite();
@@ -208,6 +211,7 @@ int main(int argc, char** argv) {
   conclave::sim::add_all_suite();
   conclave::sim::add_vectors_suite();
   conclave::sim::add_formation_suite();
+  conclave::sim::add_volumes_suite();
   conclave::sim::add_recovery_suite();
   conclave::sim::add_move_suite();
   conclave::sim::add_workers_suite();

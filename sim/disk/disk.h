@@ -149,6 +149,8 @@ class SimDisk final : public env::Disk {
   [[nodiscard]] WholeDiskFault whole_disk_fault() const { return whole_disk_fault_; }
   // Returns whether this disk ever suffered a fault that can lose or change acknowledged bytes.
   [[nodiscard]] bool was_ever_damaged() const { return was_ever_damaged_; }
+  // For a server that gives up data which it could not read for a while.
+  void count_as_damaged() { was_ever_damaged_ = true; }
 
   // Returns the content that would survive a power loss that drops everything unsynced.
   [[nodiscard]] DiskImage durable_image() const;

@@ -44,6 +44,7 @@ struct SimDirectory {
   server::Origin origin;
   std::optional<raft::DurableState> log;  // unset while the log is blank
   HistoryState snapshot;
+  bool is_unreadable = false;  // for now; the log is intact
 };
 
 struct StartCommand {

@@ -80,6 +80,13 @@ FormationProcess::FormationProcess(Surroundings& surroundings, size_t machine, S
 // Does what server::open_data_directory() does with files.
 server::DirectoryContents FormationProcess::open(ClusterId cluster, NodeId node) {
   SimDirectory& directory = *directory_;
+  if (directory.is_unreadable) {
+    accepts_unlisted_ = true;
+    return {.cluster = directory.cluster,
+            .node = directory.node,
+            .generation = directory.generation,
+            .doubt = server::Doubt{.error = "I/O error", .is_repairable = true}};
+  }
   if (directory.origin.kind == Kind::kDiscarding) {
     directory.log.reset();
     directory.snapshot = {};
@@ -124,6 +131,24 @@ std::vector<NodeId> FormationProcess::peers() {
   return ids;
 }
 
+std::string FormationProcess::name_of(NodeId member) {
+  return machine_name(machine_of(member));
+}
+
+void FormationProcess::read_again(bool may_give_up_data) {
+  is_reading_again_ = true;
+  if (!may_give_up_data || !std::exchange(directory_->is_unreadable, false)) return;
+  ++surroundings_.counts["logs given up"];
+  directory_->log.reset();
+  directory_->generation.has_data = true;
+}
+
+void FormationProcess::stop_removed() {
+  ++surroundings_.counts["removed servers stopped"];
+  surroundings_.on_stopped_as_removed(machine_);
+  is_dead_ = true;
+}
+
 void FormationProcess::die_perhaps() {
   if (is_dead_ || !surroundings_.has_sudden_deaths || !surroundings_.random.chance(1, 20)) return;
   ++surroundings_.counts["deaths behind a write"];
@@ -157,9 +182,10 @@ void FormationProcess::finish_reopening() {
   if (!reopening_as_) return;
   const auto [cluster, node] = *reopening_as_;
   reopening_as_.reset();
+  repair_evidence_.reset();
   ASSERT(raft_ == nullptr);
   if (cluster != directory_->cluster || node != directory_->node) {
-    has_adopted_ids_ = true;
+    accepts_unlisted_ = true;
     link_boot_ = boot_at(surroundings_.now).next();
     links_.clear();
   }
@@ -198,9 +224,7 @@ void FormationProcess::start_replica() {
 }
 
 server::ReplicaFacts FormationProcess::replica() {
-  return {.has_seen_election = raft_->term() > Term(1),
-          .has_leader = raft_->leader().is_set(),
-          .membership = raft_->membership()};
+  return {.has_seen_election = raft_->term() > Term(1), .leader = raft_->leader(), .membership = raft_->membership()};
 }
 
 void FormationProcess::stop_superseded(ClusterId) {
@@ -226,7 +250,7 @@ void FormationProcess::update_links() {
   if (raft_ == nullptr || !raft_->membership().contains(raft_->leader()) ||
       !raft_->membership().contains(directory_->node)) {
     const bool accepts_unlisted =
-        has_adopted_ids_ || (raft_ != nullptr && !raft_->status().voter && command_.join.size() <= 1);
+        accepts_unlisted_ || (raft_ != nullptr && !raft_->status().voter && command_.join.size() <= 1);
     for (size_t machine = 0; machine < kFormationMachines; ++machine) {
       if (!accepts_unlisted && std::ranges::find(command_.join, machine) == command_.join.end()) continue;
       wanted.insert(wanted.end(), {id_by_name(machine), id_by_address(machine)});
@@ -248,6 +272,8 @@ void FormationProcess::tick() {
     finish_reopening();
     if (is_writing_first_entry_) finish_first_entry();
   }
+  if (std::exchange(is_reading_again_, false))
+    formation_->on_read_again(surroundings_.now, open(directory_->cluster, directory_->node));
   formation_->tick(surroundings_.now);
   if (raft_ != nullptr && raft_->next_deadline() <= surroundings_.now) step(raft::Tick{});
   update_links();
@@ -263,6 +289,12 @@ void FormationProcess::propose(uint64_t command) {
 void FormationProcess::add_member(size_t machine) {
   Membership target = raft_->membership();
   target.set({.id = id_by_address(machine), .role = MemberRole::kPromotable});
+  step(raft::ProposeMembership{.target = target});
+}
+
+void FormationProcess::remove_member(NodeId member) {
+  Membership target = raft_->membership();
+  target.remove(member);
   step(raft::ProposeMembership{.target = target});
 }
 
@@ -287,10 +319,12 @@ void FormationProcess::on_frame(NodeId from, const Frame& frame) {
     step(raft::Receive{.message = message});
     return;
   }
-  const auto* chunk = std::get_if<raft::SnapshotChunk>(&message.body);
-  if (std::holds_alternative<raft::AppendRequest>(message.body) || (chunk != nullptr && chunk->fetch_id == 0)) {
-    formation_->on_leader_contact(surroundings_.now, from);
-  }
+  if (!formation_->may_be_repaired_by(from)) return;
+  const Instant now = surroundings_.now;
+  if (!repair_evidence_)
+    repair_evidence_.emplace(formation_->doubt() ? now + node::kRepairDelay : now, directory_->node, link_boot_);
+  // Clients write all the time, so the empty command is not needed.
+  if (repair_evidence_->on_frame(now, from, frame.bytes).is_proven) formation_->on_repair_evidence(now, from);
 }
 
 void FormationProcess::step(const raft::Input& input) {

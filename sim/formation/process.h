@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "base/random.h"
+#include "node/repair_evidence.h"
 #include "raft/raft.h"
 #include "server/formation/formation.h"
 #include "sim/formation/machine.h"
@@ -28,6 +29,8 @@ class FormationProcess final : private server::FormationHost {
     FormationCheck check;
     std::vector<int64_t> clock_errors = std::vector<int64_t>(kFormationMachines);  // in microseconds, by machine
     bool has_sudden_deaths = true;
+    bool refuses_unknown_servers = false;  // The suite `formation` removes nobody, and leaves this out.
+    std::function<void(size_t machine)> on_stopped_as_removed;
     std::map<std::string, uint64_t> counts;
 
     [[nodiscard]] int64_t wall_microseconds(size_t machine) const;
@@ -51,6 +54,7 @@ class FormationProcess final : private server::FormationHost {
   void tick();
   void propose(uint64_t command);
   void add_member(size_t machine);
+  void remove_member(NodeId member);
   void on_link_up(NodeId peer);
   void on_link_broken(NodeId peer);
   void on_frame(NodeId from, const Frame& frame);
@@ -73,15 +77,18 @@ class FormationProcess final : private server::FormationHost {
   void send(NodeId to, std::string frame) override;
   std::vector<NodeId> peers() override;
   server::Bootstrap::LinkProblem link_problem(NodeId) override { return {}; }
+  std::string name_of(NodeId member) override;
   uint64_t random() override { return surroundings_.random.next(); }
   int64_t wall_microseconds() override { return surroundings_.wall_microseconds(machine_); }
   void save_generation(const server::GenerationRecord& record) override;
   void save_origin(const server::Origin& origin) override;
   void reopen(ClusterId cluster, NodeId node) override { reopening_as_ = {cluster, node}; }
+  void read_again(bool may_give_up_data) override;
   void write_first_entry() override { is_writing_first_entry_ = true; }
   void start_replica() override;
   server::ReplicaFacts replica() override;
   void stop_superseded(ClusterId cluster) override;
+  void stop_removed() override;
   void report(Event event, NodeId peer) override;
 
   [[nodiscard]] server::DirectoryContents open(ClusterId cluster, NodeId node);
@@ -102,7 +109,9 @@ class FormationProcess final : private server::FormationHost {
   BootNumber link_boot_;
   std::vector<std::function<void()>> unfinished_saves_;
   std::optional<std::pair<ClusterId, NodeId>> reopening_as_;
-  bool has_adopted_ids_ = false;
+  bool is_reading_again_ = false;
+  std::optional<node::RepairEvidence> repair_evidence_;
+  bool accepts_unlisted_ = false;
   bool is_writing_first_entry_ = false;
   bool is_dead_ = false;
   Membership announced_members_;

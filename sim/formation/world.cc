@@ -57,6 +57,10 @@ FormationProcess* FormationWorld::reachable(size_t from, size_t to) {
   return is_cut || process == nullptr || process->is_dead() ? nullptr : process;
 }
 
+bool FormationWorld::is_unknown_to(FormationProcess& receiver, const FormationProcess& sender) const {
+  return surroundings_.refuses_unknown_servers && !receiver.links().contains(sender.directory().node);
+}
+
 void FormationWorld::step() {
   surroundings_.now += kStep;
   for (size_t index = 0; index < kFormationMachines; ++index) {
@@ -85,7 +89,8 @@ void FormationWorld::step() {
 void FormationWorld::serve_link(size_t from, NodeId to, FormationProcess::Link& link) {
   FormationProcess& sender = *machines_.at(from).process;
   FormationProcess* const receiver = reachable(from, link.machine);
-  if (link.connected_boot && (receiver == nullptr || receiver->link_boot() != *link.connected_boot)) {
+  if (link.connected_boot &&
+      (receiver == nullptr || receiver->link_boot() != *link.connected_boot || is_unknown_to(*receiver, sender))) {
     link = {.machine = link.machine, .next_dial_at = surroundings_.now + kStep};
     sender.on_link_broken(to);
   }
@@ -133,6 +138,14 @@ void FormationWorld::dial(FormationProcess& sender, NodeId to, FormationProcess:
       sender.formation().on_refused_as_stranger(surroundings_.now);
     }
     return;
+  }
+  if (is_unknown_to(receiver, sender)) {
+    using enum server::RemovalVerdict::Refuser;
+    if (receiver.raft() == nullptr) ++surroundings_.counts["refusals by empty servers"];
+    if (!greeting.empty()) receiver.formation().on_refused_greeting(surroundings_.now, cluster, to, greeting);
+    const bool has_leader = is_member_with_leader(receiver.raft(), to);
+    return sender.formation().on_refused_as_unknown(surroundings_.now, to,
+                                                    has_leader ? kMemberWithLeader : kWithoutLeader);
   }
   link.connected_boot = receiver.link_boot();
   if (!greeting.empty()) link.frames.push_front({.bytes = std::move(greeting)});

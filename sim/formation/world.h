@@ -44,6 +44,7 @@ class FormationWorld {
   void check_restore(size_t machine, bool has_just_begun);
   void check_claim(size_t from, size_t to);
   [[nodiscard]] FormationProcess* reachable(size_t from, size_t to);
+  [[nodiscard]] bool is_unknown_to(FormationProcess& receiver, const FormationProcess& sender) const;
 
   FormationProcess::Surroundings surroundings_;
   std::array<Machine, kFormationMachines> machines_;

@@ -21,6 +21,7 @@ bool verbose_logging = false;
 
 constexpr Duration kRestartDelay = milliseconds(100);
 constexpr Duration kNoSpaceRetryDelay = milliseconds(100);
+constexpr Duration kRereadDelay = std::chrono::seconds(1);
 constexpr Duration kIdleDelay = milliseconds(20);
 // The simulated duration of an event loop iteration that uses up its work budget.
 constexpr Duration kBusyTurnDuration = microseconds(200);
@@ -66,8 +67,14 @@ NodeId member_id_of(size_t node) {
   return identity_of(node).id;
 }
 
-NodeServer::NodeServer(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node, BootNumber boot)
-    : world_(world), check_(check), knobs_(knobs), node_(node), id_(SimNetwork::id_of(node)), boot_(boot) {}
+NodeServer::NodeServer(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node, BootNumber& boot)
+    : world_(world),
+      check_(check),
+      knobs_(knobs),
+      node_(node),
+      id_(SimNetwork::id_of(node)),
+      boot_(boot),
+      disk_(world.machine(node).disk) {}
 
 NodeServer::~NodeServer() {
   if (verbose_logging) log_verbose("ends: " + describe());
@@ -139,12 +146,42 @@ void NodeServer::initialize_disk(World& world, NodeCheck& check, const NodeKnobs
 }
 
 void NodeServer::start() {
-  SimDisk& disk = world_.machine(node_).disk;
-  auto opened = node::Storage::open(disk, world_.machine(node_).clock, storage_options(knobs_, node_));
+  if (knobs_.obscure_files) knobs_.obscure_files(node_, disk_);
+  open_storage();
+}
+
+void NodeServer::wait_in_doubt(const Error& error) {
+  if (!repair_evidence_) {
+    if (verbose_logging) log_verbose("is in doubt: " + error.message);
+    if (!world_.machine(node_).disk.was_ever_damaged() && !disk_.is_obscured()) {
+      check_.report_violation(fmt::format("server {} doubts an undamaged disk: {}", id_, error.message));
+    }
+    repair_evidence_.emplace(now() + node::kRepairDelay, member_id_of(node_), boot_);
+    attach_to_network();
+  }
+  world_.schedule_after_disk(
+      node_, [this] { world_.schedule_at_local_time(node_, now() + kRereadDelay, [this] { open_storage(); }); });
+}
+
+void NodeServer::attach_to_network() {
+  if (!std::exchange(is_attached_, true)) world_.network().attach(node_, *this, world_.machine(node_).gate);
+}
+
+void NodeServer::open_storage() {
+  node::StorageOptions options = storage_options(knobs_, node_);
+  options.may_give_up_data = std::exchange(may_give_up_data_, false);
+  // A real server knows this from the file `generation`.
+  options.had_log = disk_.is_obscured();
+  const bool was_obscured = disk_.is_obscured();
+  if (options.may_give_up_data && was_obscured) world_.machine(node_).disk.count_as_damaged();
+  auto opened = node::Storage::open(disk_, world_.machine(node_).clock, options);
+  if (!opened && opened.error().code == ErrorCode::kUnreadable) return wait_in_doubt(opened.error());
   if (!opened) {
     if (continue_or_crash(opened.error())) crash_and_restart();  // the disk is full, so restart and try again
     return;
   }
+  if (std::exchange(repair_evidence_, std::nullopt)) ++boot_;
+  disk_.reveal();
   storage_ = std::move(opened->storage);
   node::RecoveredReplica found{.recovered = {.group = kNodeGroupId}};
   const auto at = opened->replicas.find(kNodeGroupId);
@@ -165,7 +202,7 @@ void NodeServer::start() {
                               finding.from_sector, finding.to_sector, finding.what));
     }
   }
-  check_.note_recovered(id_.value(), found.recovered, disk.was_ever_damaged());
+  check_.note_recovered(id_.value(), found.recovered, was_obscured || world_.machine(node_).disk.was_ever_damaged());
   auto shared = std::make_shared<node::RecoveredReplica>(std::move(found));
   world_.schedule_after_disk(node_, [this, shared] { start_replica(std::move(*shared)); });
 }
@@ -198,8 +235,9 @@ void NodeServer::start_replica(node::RecoveredReplica found) {
   service.fair_window = knobs_.fair_window;
   service_ = std::make_unique<ServiceHost>(world_, check_, node_, *replica_, service, [this] { schedule_turn(); });
   if (knobs_.timeline_bytes > 0) start_timeline();
-  world_.network().attach(node_, *this, world_.machine(node_).gate);
+  attach_to_network();
   replica_->start(now());
+  for (const NodeId peer : linked_peers_) replica_->on_link_up(now(), member_id_of_peer(peer));
   run_loop_turn();
 }
 
@@ -355,7 +393,12 @@ void NodeServer::on_unsupported_feature_level(uint64_t level) {
 }
 
 void NodeServer::on_frame(NodeId from, ByteView frame) {
-  if (is_dead_) return;
+  if (repair_evidence_ && !is_dead_) {
+    node::RepairEvidence::Reaction reaction = repair_evidence_->on_frame(now(), from, frame);
+    may_give_up_data_ = may_give_up_data_ || reaction.is_proven;
+    if (!reaction.reply.empty()) send(member_id_of_peer(from), env::Lane::kForward, std::move(reaction.reply));
+  }
+  if (is_dead_ || replica_ == nullptr) return;
   if (frame.starts_with(api::kTimelineFrame)) {
     service_->timeline().on_frame(member_id_of_peer(from), frame);
   } else {
@@ -365,13 +408,15 @@ void NodeServer::on_frame(NodeId from, ByteView frame) {
 }
 
 void NodeServer::on_link_up(NodeId peer) {
-  if (is_dead_) return;
+  linked_peers_.insert(peer);
+  if (is_dead_ || replica_ == nullptr) return;
   replica_->on_link_up(now(), member_id_of_peer(peer));
   schedule_turn();
 }
 
 void NodeServer::on_link_broken(NodeId peer) {
-  if (is_dead_) return;
+  linked_peers_.erase(peer);
+  if (is_dead_ || replica_ == nullptr) return;
   replica_->on_link_broken(now(), member_id_of_peer(peer));
   schedule_turn();
 }
@@ -394,7 +439,7 @@ NodeId NodeServer::draw_successor(Random& random) const {
 }
 
 std::string NodeServer::describe() const {
-  if (replica_ == nullptr) return fmt::format("{}: starting", id_);
+  if (replica_ == nullptr) return fmt::format("{}: {}", id_, is_in_doubt() ? "in doubt" : "starting");
   return fmt::format("{}: {} applied {} revision {}{}", id_, raft::describe(replica_->raft().status()),
                      replica_->applied(), replica_->keyspace().revision(),
                      replica_->is_installing() ? " installing" : "");

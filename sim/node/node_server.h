@@ -4,11 +4,15 @@
 #pragma once
 
 #include <memory>
+#include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
 #include "api/common/options.h"
 #include "coordination/common/coordinator_options.h"
+#include "env/testing/obscured_disk.h"
+#include "node/repair_evidence.h"
 #include "node/replica.h"
 #include "node/storage/storage.h"
 #include "sim/node/node_check.h"
@@ -84,16 +88,22 @@ struct NodeKnobs {
   std::vector<std::string> zones;  // by machine, or empty
   std::vector<bool> is_spare;      // machines outside the first configuration
   std::vector<WorkloadFactory> workloads;
+  // If set, it is called at each boot, and may obscure files until the replica starts.
+  std::function<void(size_t node, env::ObscuredDisk& disk)> obscure_files;
 };
 using ChangeKnobs = std::function<void(NodeKnobs&)>;
 
 class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost {
  public:
-  NodeServer(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node, BootNumber boot);
+  // `boot` is the machine's counter. A server that has waited for its data takes the next number, as a real one does.
+  NodeServer(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node, BootNumber& boot);
   ~NodeServer() override;
 
   // Recovers from the disk. The replica starts once the simulated disk calls complete.
   void start();
+  // Ends the fault of NodeKnobs::obscure_files.
+  void reveal_files() { disk_.reveal(); }
+  [[nodiscard]] bool is_in_doubt() const { return repair_evidence_.has_value(); }
   // Initializes the disks of all machines except the spares as one new cluster, then starts every machine.
   static void install_cluster(World& world, NodeCheck& check, const NodeKnobs& knobs);
 
@@ -132,6 +142,9 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost 
   [[nodiscard]] Instant now() { return world_.machine(node_).clock.now(); }
   void crash_and_restart();
   bool continue_or_crash(const Error& error);
+  void open_storage();
+  void wait_in_doubt(const Error& error);
+  void attach_to_network();
   void start_replica(node::RecoveredReplica found);
   void start_timeline();
   void schedule_turn(Duration after = {});
@@ -147,9 +160,14 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost 
   const NodeKnobs& knobs_;
   const size_t node_;
   const NodeId id_;  // the number under which the network and the checkers know the server
-  const BootNumber boot_;
+  BootNumber& boot_;
   bool is_dead_ = false;
+  bool is_attached_ = false;
+  std::set<NodeId> linked_peers_;
 
+  env::ObscuredDisk disk_;
+  std::optional<node::RepairEvidence> repair_evidence_;  // set while the data is in doubt
+  bool may_give_up_data_ = false;
   std::unique_ptr<node::Storage> storage_;
   std::vector<node::StorageJob> pending_jobs_;  // jobs that wait for the disk to become idle
   bool disk_busy_ = false;

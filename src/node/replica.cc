@@ -15,15 +15,6 @@ constexpr Duration kTimeoutCheckInterval = std::chrono::milliseconds(100);
 
 }  // namespace
 
-bool is_from_leader(ByteView frame) {
-  if (frame.empty() || frame.front() != static_cast<char>(FrameKind::kConsensus)) return false;
-  const Result<raft::OwnedMessage> message = raft::OwnedMessage::decode(frame.substr(1));
-  if (!message) return false;
-  const raft::Body& body = message->message().body;
-  if (const auto* chunk = std::get_if<raft::SnapshotChunk>(&body)) return chunk->fetch_id == 0;
-  return std::holds_alternative<raft::AppendRequest>(body);
-}
-
 Replica::Replica(const ReplicaOptions& options, RecoveredState&& recovered,
                  std::unique_ptr<keyspace::Keyspace> keyspace, ReplicaHost& host)
     : context_{.options = options, .host = host},

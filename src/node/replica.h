@@ -40,9 +40,6 @@
 
 namespace conclave::node {
 
-// Returns true for frames that only a leader sends.
-[[nodiscard]] bool is_from_leader(ByteView frame);
-
 class Replica final : private RaftDriver::Listener {
  public:
   // `keyspace` holds the state of recovered.snapshot (empty if there is none).

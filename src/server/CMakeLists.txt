@@ -8,7 +8,7 @@ add_custom_command(OUTPUT ${console_source} DEPENDS ports/embed_console.cmake ${
 # It has no IO, so that the simulator can run it too.
 conclave_library(conclave_formation
   SOURCES formation/advice.cc formation/bootstrap.cc formation/first_revision.cc formation/formation.cc formation/generation.cc
-    formation/presence.cc formation/restore_agreement.cc
+    formation/presence.cc formation/removal.cc formation/restore_agreement.cc
   DEPENDS conclave_base)
 
 conclave_library(conclave_server
@@ -38,7 +38,7 @@ set_source_files_properties(build.cc PROPERTIES
 
 conclave_test(formation_test
   SOURCES formation/bootstrap_test.cc formation/first_revision_test.cc formation/generation_test.cc formation/presence_test.cc
-    formation/restore_agreement_test.cc
+    formation/removal_test.cc formation/restore_agreement_test.cc
   DEPENDS conclave_formation)
 conclave_test(server_test
   SOURCES background_thread_test.cc data/data_directory_test.cc data/formation_files_test.cc data/identity_test.cc log/audit_test.cc

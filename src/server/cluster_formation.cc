@@ -7,7 +7,6 @@
 
 #include "api/cluster/members.h"
 #include "server/log/log.h"
-#include "server/recovery/recover.h"
 
 namespace conclave::server {
 namespace {
@@ -35,14 +34,22 @@ ClusterFormation::ClusterFormation(Dependencies dependencies, const DirectoryCon
       peers_(dependencies.peers),
       start_replica_(std::move(dependencies.start_replica)),
       with_client_port_(std::move(dependencies.with_client_port)),
+      stop_removed_(std::move(dependencies.stop_removed)),
+      requested_identity_(std::move(dependencies.requested_identity)),
       recovered_replica_(storage_.take_recovered()),
       is_prepared_with_peers_(directory.voters.size() > 1),
       is_prepared_alone_(directory.voters.size() == 1),
-      has_recorded_peers_(identity_.node != node_id_of(options_.name) ||
-                          (recovered_replica_ && membership_of(recovered_replica_->recovered).members().size() > 1)),
+      has_recorded_peers_(does_directory_name_peers()),
       core_(core_options(), directory, *this) {
   // A prepared server may come so late that the cluster has other members by then.
-  if (core_.awaits_leader() || core_.was_added() || is_prepared_with_peers_) peers_.directory().expect_added_members();
+  if (core_.awaits_leader() || core_.was_added() || is_prepared_with_peers_ || core_.doubt())
+    peers_.directory().expect_added_members();
+  if (core_.doubt() || directory.has_lost_data) peers_.directory().expect_unlisted_members();
+}
+
+bool ClusterFormation::does_directory_name_peers() const {
+  return identity_.node != node_id_of(options_.name) ||
+         (recovered_replica_ && node::membership_of(recovered_replica_->recovered).members().size() > 1);
 }
 
 Formation::Options ClusterFormation::core_options() const {
@@ -67,7 +74,7 @@ void ClusterFormation::start() {
     log_warning(
         "alone_beside_join",
         "this server is a cluster of its own, which was created without --join, so the other servers in --join are "
-        "not members. Add them with `conclave member add`, or start this server with an empty directory");
+        "not members. Add them with `conclave member add`, or move this server's directory away and restart it");
   }
 }
 
@@ -76,18 +83,21 @@ void ClusterFormation::log_wait() {
   if (core_.is_reopening()) return;
   if (core_.is_listening() && wait == StartupWait::kPreparedMajority) return;
   if (wait == StartupWait::kInit && (options_.join.empty() || is_writing_first_entry_)) return;
-  if (wait == std::exchange(logged_wait_, wait) || wait == StartupWait::kNothing) return;
+  const std::string doubt = core_.doubt() ? core_.doubt()->error : "";
+  const std::pair state(wait, doubt);
+  if (state == std::exchange(logged_wait_, state) || wait == StartupWait::kNothing) return;
   const Advice advice = advice_for(wait, options_.name);
   const bool needs_operator = wait == StartupWait::kAgreeingClocks || wait == StartupWait::kEmptyDirectory ||
                               wait == StartupWait::kSecondCluster || wait == StartupWait::kOtherClusterFlag ||
-                              wait == StartupWait::kOldClusterStop;
-  (needs_operator ? log_error : log_info)(advice.event, fmt::format("{}. {}", advice.problem, advice.remedy),
-                                          {{"cluster", fmt::format("{:016x}", identity_.cluster.value())}});
+                              wait == StartupWait::kOldClusterStop || wait == StartupWait::kReadableData;
+  LogFields fields = {{"cluster", fmt::format("{:016x}", identity_.cluster.value())}};
+  if (!doubt.empty()) fields.push_back({"error", doubt});
+  (needs_operator ? log_error : log_info)(advice.event, fmt::format("{}. {}", advice.problem, advice.remedy), fields);
 }
 
 bool ClusterFormation::is_waiting() const {
   if (replica_ != nullptr) return false;
-  if (waits_for() == StartupWait::kOldClusterStop) return true;
+  if (waits_for() == StartupWait::kOldClusterStop || core_.doubt()) return true;
   return is_prepared_with_peers_ || (!recovered_replica_ && (core_.awaits_leader() || !options_.join.empty()));
 }
 
@@ -106,19 +116,43 @@ std::vector<NodeId> ClusterFormation::peers() {
 void ClusterFormation::reopen(ClusterId cluster, NodeId node) {
   const bool is_adopting = cluster != identity_.cluster || node != identity_.node;
   recovered_replica_.reset();
+  repair_evidence_.reset();
   is_prepared_alone_ = false;
   const RequestedIdentity claim{.identity = {.cluster = cluster, .node = node, .name = options_.name},
                                 .cluster = cluster};
-  storage_.reopen(options_.data, clock_, claim, options_.segment_bytes,
-                  [this, is_adopting](DirectoryContents contents) {
-                    recovered_replica_ = storage_.take_recovered();
-                    if (!is_adopting)
-                      return with_client_port_(
-                          [this, contents = std::move(contents)] { core_.on_reopened(loop_.now(), contents); });
-                    has_recorded_peers_ = true;
-                    peers_.on_identity_adopted();
-                    core_.on_reopened(loop_.now(), std::move(contents));
-                  });
+  const auto on_reopened = [this, is_adopting](DirectoryContents contents) {
+    recovered_replica_ = storage_.take_recovered();
+    if (!is_adopting)
+      return with_client_port_([this, contents = std::move(contents)] { core_.on_reopened(loop_.now(), contents); });
+    has_recorded_peers_ = true;
+    peers_.on_identity_adopted();
+    core_.on_reopened(loop_.now(), std::move(contents));
+  };
+  storage_.reopen(options_.data, clock_, claim, {.segment_bytes = options_.segment_bytes}, on_reopened);
+}
+
+void ClusterFormation::read_again(bool may_give_up_data) {
+  const auto on_read = [this, before = identity_](DirectoryContents contents) {
+    recovered_replica_ = storage_.take_recovered();
+    has_recorded_peers_ = does_directory_name_peers();
+    if (identity_.boot != before.boot) repair_evidence_.reset();
+    if (identity_.cluster != before.cluster || identity_.node != before.node) peers_.on_identity_adopted();
+    core_.on_read_again(loop_.now(), std::move(contents));
+  };
+  const DirectoryOptions options{
+      .segment_bytes = options_.segment_bytes, .doubtful_boot = identity_.boot, .may_give_up_data = may_give_up_data};
+  storage_.reopen(options_.data, clock_, requested_identity_, options, on_read);
+}
+
+void ClusterFormation::on_replica_frame(NodeId from, ByteView frame) {
+  const Instant now = loop_.now();
+  if (!core_.may_be_repaired_by(from)) return;
+  // The replica will run under this boot number or a later one, so the one before is free.
+  if (!repair_evidence_)
+    repair_evidence_.emplace(core_.doubt() ? now + node::kRepairDelay : now, identity_.node, identity_.boot.prev());
+  node::RepairEvidence::Reaction reaction = repair_evidence_->on_frame(now, from, frame);
+  if (reaction.is_proven) core_.on_repair_evidence(now, from);
+  if (!reaction.reply.empty()) peers_.links().send(from, env::Lane::kForward, std::move(reaction.reply));
 }
 
 void ClusterFormation::write_first_entry() {
@@ -150,9 +184,7 @@ void ClusterFormation::start_replica() {
 
 ReplicaFacts ClusterFormation::replica() {
   const raft::Raft& raft = replica_->raft();
-  return {.has_seen_election = raft.term() > Term(1),
-          .has_leader = raft.leader().is_set(),
-          .membership = raft.membership()};
+  return {.has_seen_election = raft.term() > Term(1), .leader = raft.leader(), .membership = raft.membership()};
 }
 
 // Every moment more could grant a lock that is held in the real cluster, so no request is finished.
@@ -170,8 +202,10 @@ void ClusterFormation::report(Event event, NodeId peer) {
     case Event::kJoined:
       return log_info("joined", "contacted by the leader; joining the cluster");
     case Event::kDiskLost:
-      return log_warning(
-          "disk_lost", "the leader knows this server as a member, but its directory is empty; requesting re-admission");
+      return log_warning("disk_lost",
+                         "the leader knows this server as a member, but its directory is empty; requesting "
+                         "re-admission. Its old volume then has no vote: put such volumes back on one server at a "
+                         "time, and wait until `conclave status` tolerates a failure");
     case Event::kAdopted:
       return log_warning("cluster_found", "a running cluster counts this empty server as a member; taking its id", ids);
     case Event::kGenerationBegun:
@@ -185,8 +219,8 @@ void ClusterFormation::report(Event event, NodeId peer) {
       return log_error(
           "data_of_another_cluster",
           "this server and a peer have data from different clusters with the same id, such as two restores "
-          "of one snapshot, so they ignore each other. Start the one with the older data with an empty "
-          "directory",
+          "of one snapshot, so they ignore each other. Move away the directory with the older data, and restart its "
+          "server",
           {{"member", fmt::format("{:x}", peer.value())}, {"name", peers_.address_of(peer).name}});
   }
 }
@@ -224,14 +258,14 @@ std::optional<std::string> ClusterFormation::init_failure(const Bootstrap::Outco
       return "this server waits for the leader of a running cluster: add it with `conclave member add`";
     return fmt::format(
         "no cluster has begun, and none can be created: {} has or has lost the data of an earlier cluster, and there "
-        "is no leader. `conclave recover plan` shows what its directory holds. If that data is not needed, start it "
-        "with an empty directory and try again",
+        "is no leader. `conclave recover plan` shows what its directory holds. If that data is not needed, move the "
+        "directory away, restart the server and try again",
         outcome.reported_by.empty() ? options_.name : outcome.reported_by);
   }
   if (!is_standalone_despite_join()) return std::nullopt;
   return fmt::format(
       "{0} is a cluster of its own, which began without --join, and the other servers are waiting. Add them with "
-      "`conclave member add`, or start {0} with an empty directory and try again",
+      "`conclave member add`, or move the directory of {0} away, restart it and try again",
       options_.name);
 }
 

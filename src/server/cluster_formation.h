@@ -6,8 +6,10 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <utility>
 
 #include "env/random.h"
+#include "node/repair_evidence.h"
 #include "server/data/local_storage.h"
 #include "server/formation/formation.h"
 #include "server/peers/peer_network.h"
@@ -29,6 +31,8 @@ class ClusterFormation final : private FormationHost {
     std::function<const node::Replica&(node::RecoveredReplica)> start_replica;
     // Runs a step that may start the replica, at once or as soon as the client port is open.
     std::function<void(std::function<void()>)> with_client_port;
+    std::function<void()> stop_removed;
+    RequestedIdentity requested_identity;
   };
   // `directory` describes the data directory as it was opened.
   ClusterFormation(Dependencies dependencies, const DirectoryContents& directory);
@@ -41,6 +45,8 @@ class ClusterFormation final : private FormationHost {
   void log_wait();
   // Until the replica has started, storage results are reported to this function.
   void on_storage_result(const node::StorageResult& result);
+  // So are the frames for the replica.
+  void on_replica_frame(NodeId from, ByteView frame);
 
   [[nodiscard]] Formation& core() { return core_; }
   [[nodiscard]] ClusterId cluster_id() const { return identity_.cluster; }
@@ -64,18 +70,22 @@ class ClusterFormation final : private FormationHost {
   void send(NodeId to, std::string frame) override { peers_.send_control_frame(to, std::move(frame)); }
   std::vector<NodeId> peers() override;
   Bootstrap::LinkProblem link_problem(NodeId peer) override { return peers_.link_problem(peer); }
+  std::string name_of(NodeId member) override { return peers_.directory().name_of(member); }
   uint64_t random() override { return random_.next(); }
   int64_t wall_microseconds() override { return clock_.wall_milliseconds() * 1000; }
   void save_generation(const GenerationRecord& record) override { storage_.save_generation(record); }
   void save_origin(const Origin& origin) override { storage_.save_origin(origin); }
   void reopen(ClusterId cluster, NodeId node) override;
+  void read_again(bool may_give_up_data) override;
   void write_first_entry() override;
   void start_replica() override;
   ReplicaFacts replica() override;
   void stop_superseded(ClusterId cluster) override;
+  void stop_removed() override { stop_removed_(); }
   void report(Event event, NodeId peer) override;
 
   [[nodiscard]] Formation::Options core_options() const;
+  [[nodiscard]] bool does_directory_name_peers() const;
   // Returns whether the server created its cluster without --join, and now has a --join that names other servers.
   [[nodiscard]] bool is_standalone_despite_join() const;
 
@@ -88,6 +98,8 @@ class ClusterFormation final : private FormationHost {
   PeerNetwork& peers_;
   const std::function<const node::Replica&(node::RecoveredReplica)> start_replica_;
   const std::function<void(std::function<void()>)> with_client_port_;
+  const std::function<void()> stop_removed_;
+  const RequestedIdentity requested_identity_;
   const Identity& identity_ = storage_.identity();
 
   std::optional<node::RecoveredReplica> recovered_replica_;  // what start_replica() starts with
@@ -95,7 +107,8 @@ class ClusterFormation final : private FormationHost {
   bool is_prepared_alone_;
   std::atomic<bool> has_recorded_peers_;
   bool is_writing_first_entry_ = false;
-  StartupWait logged_wait_ = StartupWait::kNothing;
+  std::pair<StartupWait, std::string> logged_wait_{StartupWait::kNothing, ""};  // with the error of a doubt
+  std::optional<node::RepairEvidence> repair_evidence_;
   const node::Replica* replica_ = nullptr;
   Formation core_;
 };

@@ -53,9 +53,6 @@ namespace {
 constexpr Duration kDrainTimeout = std::chrono::seconds(2);
 // After draining, the time allowed for clients to read their last responses and disconnect.
 constexpr Duration kDisconnectTimeout = std::chrono::seconds(1);
-// A removed server keeps running for this long, so that its last messages are sent. A server that replays an old
-// removal from its log also gets this long to reach a later entry that added it again under the same id.
-constexpr Duration kRemovalGracePeriod = net::kRemovedPeerGracePeriod;
 
 constexpr Duration kMonitorInterval = std::chrono::milliseconds(500);
 constexpr Duration kRefusalCheckInterval = std::chrono::seconds(2);
@@ -91,6 +88,7 @@ class ServerProcess final : public Server,
   [[nodiscard]] ReadyInfo info() const override;
   void run() override;
   void stop() override;
+  [[nodiscard]] bool was_started_after_removal() const override { return was_removed_before_; }
   void reload(const ReloadableSettings& reload) override;
 
  private:
@@ -130,8 +128,7 @@ class ServerProcess final : public Server,
   void post_low_priority_work();
   [[nodiscard]] Instant next_deadline() const;
 
-  void track_membership(Instant now);
-  void stop_if_removed();
+  void stop_removed();
   void check_peer_refusals();
 
   void poll_monitors();
@@ -173,8 +170,7 @@ class ServerProcess final : public Server,
   NodeId last_leader_;
   NodeId replaced_leader_;  // set until it is heard again
   bool low_priority_work_posted_ = false;
-  bool was_member_ = false;            // An applied configuration has included this server since it started.
-  Instant removal_deadline_ = kNever;  // when a removed server shuts down
+  bool was_removed_before_ = false;
   std::atomic<int> stop_requests_{0};
 
   // The order matters: each part uses the ones above it, and is destroyed before them.
@@ -231,9 +227,9 @@ Status ServerProcess::open() {
 }
 
 Status ServerProcess::open_data() {
-  ASSIGN_OR_RETURN(
-      DataDirectory data,
-      open_data_directory(options_.data, clock_, requested_identity(options_, plan_, random_), options_.segment_bytes));
+  const RequestedIdentity claim = requested_identity(options_, plan_, random_);
+  ASSIGN_OR_RETURN(DataDirectory data,
+                   open_data_directory(options_.data, clock_, claim, {.segment_bytes = options_.segment_bytes}));
   const DirectoryContents contents = data.contents();
   RETURN_IF_ERROR(check_restored_join(*data.disk, contents.voters, plan_.servers));
   storage_ =
@@ -248,7 +244,9 @@ Status ServerProcess::open_data() {
                                      .storage = *storage_,
                                      .peers = *peers_,
                                      .start_replica = std::bind_front(&ServerProcess::start_replica, this),
-                                     .with_client_port = std::bind_front(&ServerProcess::with_client_port, this)},
+                                     .with_client_port = std::bind_front(&ServerProcess::with_client_port, this),
+                                     .stop_removed = std::bind_front(&ServerProcess::stop_removed, this),
+                                     .requested_identity = claim},
       contents);
   return {};
 }
@@ -351,7 +349,7 @@ void ServerProcess::start_timeline(bool is_restored) {
     return is_linked;
   };
   timeline_ = std::make_unique<TimelineStorage>(
-      options_.data, storage_->disk(), loop_, service_->timeline(),
+      options_.data, storage_->disk(), loop_, *replica_, service_->timeline(),
       api::TimelineOptions{.limits = options_.timeline, .send = send_if_linked, .is_restored = is_restored});
 }
 
@@ -402,33 +400,21 @@ api::ServiceOptions ServerProcess::service_options() {
 
 // ---- Removal from the cluster ----
 
-void ServerProcess::track_membership(Instant now) {
-  const Membership& newest = replica_->raft().membership();
-  if (!peers_->sync_with_membership(newest, service_->member_records_version())) return;
-  const Membership& applied = peers_->directory().applied_membership();
-  if (applied.contains(identity().node)) {
-    was_member_ = true;
-    removal_deadline_ = kNever;
-  } else if (was_member_ && !newest.contains(identity().node) && removal_deadline_ == kNever) {
-    removal_deadline_ = now + kRemovalGracePeriod;
-    loop_.call_at(removal_deadline_, [this] { stop_if_removed(); });
-  }
-}
-
-void ServerProcess::stop_if_removed() {
-  if (loop_.now() < removal_deadline_) return;
-  log_warning("removed", "this server was removed from the cluster; shutting down");
-  storage_->mark_removed();
-  stop();
+void ServerProcess::stop_removed() {
+  log_warning("removed",
+              "this server was removed from the cluster; shutting down. To add it again, move its directory away and "
+              "run `conclave member add`");
+  was_removed_before_ = identity().removed;
+  storage_->mark_removed(true);
+  if (stop_requests_ == 0) stop();
 }
 
 void ServerProcess::check_peer_refusals() {
   peers_->log_incompatible_peer();
-  if (replica_ != nullptr && peers_->is_refused_by_majority()) {
-    removal_deadline_ = loop_.now();
-    stop_if_removed();
-    return;
-  }
+  // Only a member keeps up with a leader.
+  if (replica_ != nullptr && peers_->directory().is_member_with_leader() &&
+      replica_->lag(loop_.now()) < kRefusalCheckInterval)
+    storage_->mark_removed(false);
   peers_->log_refusal_as_non_member();
   loop_.call_at(loop_.now() + kRefusalCheckInterval, [this] { check_peer_refusals(); });
 }
@@ -473,7 +459,12 @@ v1::ServerCondition ServerProcess::condition() const {
   v1::ServerCondition condition;
   condition.set_build(build_description());
   condition.set_time_zone_rules(std::string(build_time_zone_rules()));
-  storage_->describe(loop_.now(), condition);
+  condition.set_lacks_join(options_.join.empty());
+  if (const std::optional<Doubt>& doubt = formation_->core().doubt()) {
+    condition.set_unreadable_data(doubt->error);
+  } else {
+    storage_->describe(loop_.now(), condition);
+  }
   if (backups_ != nullptr) *condition.mutable_backups() = backups_->condition();
   if (const Duration lag = replica_ ? replica_->lag(loop_.now()) : Duration::max(); lag != Duration::max()) {
     condition.set_lag_ms(static_cast<uint64_t>(std::chrono::duration_cast<std::chrono::milliseconds>(lag).count()));
@@ -507,7 +498,8 @@ v1::StatusResponse ServerProcess::view() {
                              .alarms = service_ ? service_->alarms().active() : std::span<const api::Alarm>(),
                              .memory = {.limit = memory_.limit(),
                                         .needed = memory_.needed(),
-                                        .is_short = memory_.pressure() != api::MemoryPressure::kNone}});
+                                        .is_short = memory_.pressure() != api::MemoryPressure::kNone},
+                             .is_log_full = storage_->is_full()});
 }
 
 void ServerProcess::fetch_status(std::function<void(const v1::StatusResponse&)> answer) {
@@ -556,8 +548,8 @@ void ServerProcess::end_turn(Instant now) {
   if (replica_ != nullptr) {
     replica_->tick(now);
     replica_->flush(now);
-    track_membership(now);
     const raft::Raft& raft = replica_->raft();
+    peers_->sync_with_membership(raft.membership(), raft.leader(), service_->member_records_version());
     if (raft.role() == raft::Role::kLeader && raft.term() != std::exchange(term_led_, raft.term())) leads_since_ = now;
     if (raft.leader().is_set() && raft.leader() != last_leader_) {
       replaced_leader_ = last_leader_ == identity().node ? NodeId() : last_leader_;
@@ -612,8 +604,8 @@ void ServerProcess::on_frame(NodeId from, ByteView frame) {
     if (service_ != nullptr) service_->timeline().on_frame(from, frame);
   } else if (replica_ != nullptr) {
     replica_->on_frame(loop_.now(), from, frame);
-  } else if (node::is_from_leader(frame)) {
-    formation_->core().on_leader_contact(loop_.now(), from);
+  } else {
+    formation_->on_replica_frame(from, frame);
   }
 }
 
@@ -633,7 +625,8 @@ void ServerProcess::on_link_broken(NodeId peer) {
 void ServerProcess::on_diverged(LogIndex index) {
   log_error("state_differs",
             "this server's state differs from the majority's, because of faulty memory, a faulty disk or a different "
-            "version; exiting. Start it with an empty data directory to copy the state from the others",
+            "version; exiting. While the others have a quorum, move its directory away and start it again to copy "
+            "their state",
             {{"after_entry", fmt::format("{}", index)}});
   storage_->mark_diverged(index);
   storage_->wait_for_files();
@@ -691,6 +684,11 @@ void ServerProcess::on_http(const net::HttpRequest& request, std::function<void(
   if (path.starts_with("/livez")) return answer({.body = "ok\n"});
   if (path == "/v1/cluster/status" && request.method == "POST") {
     return answer({.content_type = "application/json", .body = api::json_of(view())});
+  }
+  if (formation_->core().doubt()) {
+    return answer({.status = 503,
+                   .content_type = "application/json",
+                   .body = R"({"health":"false","reason":"DATA UNREADABLE"})"});
   }
   answer(
       {.status = 503, .content_type = "application/json", .body = R"({"health":"false","reason":"NOT INITIALISED"})"});

@@ -40,6 +40,8 @@ class Server {
   [[nodiscard]] virtual ReadyInfo info() const = 0;
   // Runs the server on the calling thread until stop() is called.
   virtual void run() = 0;
+  // Returns whether run() has ended because the cluster confirmed a removal that an earlier run had recorded.
+  [[nodiscard]] virtual bool was_started_after_removal() const = 0;
   // The first call transfers leadership and finishes the requests in flight; a second call stops at once. Safe to call
   // from any thread.
   virtual void stop() = 0;

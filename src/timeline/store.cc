@@ -15,6 +15,7 @@ namespace {
 // The first copy is written after each change. The second is written and synced seldom, and outlasts a power loss.
 constexpr std::array<std::string_view, 2> kManifestNames = {"manifest-new", "manifest"};
 constexpr int64_t kSyncIntervalMs = 30'000;
+constexpr int64_t kReloadIntervalMs = 10'000;
 // Nothing that this code writes is larger.
 constexpr uint64_t kFileBytesMax = uint64_t{64} << 20;
 // A whole segment is dropped at a time, so it is a small part of both limits.
@@ -35,11 +36,14 @@ uint64_t bytes_on_disk(const SegmentInfo& segment) {
 }
 
 // Reads up to `count` bytes, or none if there is an error.
-void read_file(env::Disk& disk, std::string_view name, uint64_t offset, uint64_t count, std::string& out) {
-  const auto file = disk.open(path_of(name), {});
-  const uint64_t size = file ? (*file)->size().value_or(0) : 0;
+Status read_file(env::Disk& disk, std::string_view name, uint64_t offset, uint64_t count, std::string& out) {
+  out.clear();
+  ASSIGN_OR_RETURN(const auto file, disk.open(path_of(name), {}));
+  ASSIGN_OR_RETURN(const uint64_t size, file->size());
   out.resize(std::min({count, size - std::min(size, offset), kFileBytesMax}));
-  if (!out.empty() && !(*file)->read(offset, out)) out.clear();
+  Status read = out.empty() ? Status() : file->read(offset, out);
+  if (!read) out.clear();
+  return read;
 }
 
 Result<std::unique_ptr<env::File>> open_to_write(env::Disk& disk, std::string_view name) {
@@ -72,14 +76,28 @@ ByteView first_records(ByteView records, size_t bytes) {
 
 // ---- Opening ----
 
+Status Store::check_manifests(env::Disk& disk) {
+  const auto names = disk.list(kTimelineDirectory);
+  if (!names) return names.error().code == ErrorCode::kNotFound ? Status() : std::unexpected(names.error());
+  bool has_manifest = false;
+  std::string bytes;
+  for (const std::string_view name : kManifestNames) {
+    if (std::ranges::find(*names, name) == names->end()) continue;
+    RETURN_IF_ERROR(read_file(disk, name, 0, kFileBytesMax, bytes));
+    has_manifest = true;
+  }
+  if (has_manifest || names->empty()) return {};
+  return fail(ErrorCode::kNotFound, "{} is missing", path_of(kManifestNames[1]));
+}
+
 Store::Store(env::Disk& disk, const Limits& limits, uint64_t cluster, uint64_t generation)
     : disk_(disk), limits_(limits) {
   for (const std::string_view name : kManifestNames) {
-    read_file(disk_, name, 0, kFileBytesMax, buffer_);
+    if (!read_file(disk_, name, 0, kFileBytesMax, buffer_)) continue;
     std::optional<Manifest> found = decode_manifest(buffer_);
     if (found && found->sequence > manifest_.sequence) manifest_ = std::move(*found);
   }
-  if (manifest_.cluster != cluster || manifest_.generation != generation) {
+  if (manifest_.cluster != cluster || (generation != 0 && manifest_.generation != generation)) {
     manifest_ = {.sequence = manifest_.sequence, .cluster = cluster, .generation = generation};
   }
 }
@@ -99,16 +117,41 @@ void Store::load() {
     if (!known.contains(name)) std::ignore = disk_.remove(path_of(name));
   }
   std::string().swap(buffer_);
+  // A crash must not leave segments without a manifest.
+  if (manifest_.sequence == 0 && open_to_write(disk_, kManifestNames[1]))
+    std::ignore = disk_.sync_directory(kTimelineDirectory);
+}
+
+void Store::load_unread_segments(int64_t now_ms) {
+  if (unread_segments_.empty() || (now_ms >= loaded_at_ms_ && now_ms - loaded_at_ms_ < kReloadIntervalMs)) return;
+  loaded_at_ms_ = now_ms;
+  for (SegmentInfo& segment : manifest_.segments) {
+    if (unread_segments_.contains(segment.number)) load_segment(segment);
+  }
+}
+
+std::vector<Gap> Store::known_gaps() const {
+  std::vector<Gap> gaps = manifest_.gaps;
+  for (const SegmentInfo& segment : manifest_.segments) {
+    if (!unread_segments_.contains(segment.number)) continue;
+    add_gap(gaps,
+            {.stream = segment.stream, .after = segment.after, .through = segment.through, .cause = GapCause::kDamage});
+  }
+  return gaps;
 }
 
 void Store::load_segment(SegmentInfo& segment) {
+  if (!read_file(disk_, name_of_segment(segment.number), 0, segment.bytes, buffer_)) {
+    unread_segments_.insert(segment.number);
+    return;
+  }
   const uint64_t expected_bytes = std::exchange(segment.bytes, 0);
-  read_file(disk_, name_of_segment(segment.number), 0, expected_bytes, buffer_);
   Mark intact = segment.after;
   while (const auto block = decode_block({segment.number, segment.bytes}, ByteView(buffer_).substr(segment.bytes))) {
     if (!index_block(segment, *block)) break;
     intact.index = block->after_index;
   }
+  unread_segments_.erase(segment.number);
   if (segment.bytes == expected_bytes) return;
   add_gap(manifest_.gaps,
           {.stream = segment.stream, .after = intact, .through = segment.through, .cause = GapCause::kDamage});
@@ -121,6 +164,8 @@ bool Store::index_block(SegmentInfo& segment, const Block& block) {
   Chunk& chunk = chunks.back();
   const auto add = [&](const Record& record, ByteView bytes) {
     if (record.is_open()) {
+      // By the time that a segment is read late, the recorder has listed the grants that still last.
+      if (unread_segments_.contains(segment.number)) return;
       open_[record.id()] = {.stream = segment.stream, .record = std::string(bytes), .segment = segment.number};
       return;
     }
@@ -139,12 +184,13 @@ bool Store::index_block(SegmentInfo& segment, const Block& block) {
 void Store::write(std::span<const Batch> batches, const Circumstances& circumstances) {
   if (!is_loaded_) load();
   is_loaded_ = true;
+  load_unread_segments(circumstances.now_ms);
   if (manifest_.began_ms == 0) manifest_.began_ms = circumstances.now_ms;
-  manifest_.generation = circumstances.generation;
+  if (circumstances.generation != 0) manifest_.generation = circumstances.generation;
   make_room_on_disk(circumstances.free_bytes_min);
   for (const Batch& batch : batches) write_batch(batch, circumstances.now_ms);
   manifest_.last.ms = circumstances.current_ms;
-  enforce_limits(circumstances.now_ms);
+  enforce_limits(circumstances);
   save_manifest(circumstances);
 }
 
@@ -202,13 +248,14 @@ void Store::update_open_grants(const Batch& batch, std::map<StreamId, std::strin
 
 void Store::end_unlisted_grants(const Batch& batch, const std::set<uint64_t>& listed,
                                 std::map<StreamId, std::string>& out) {
+  const std::vector<Gap> gaps = known_gaps();
   std::erase_if(open_, [&](const auto& entry) {
     if (listed.contains(entry.first)) return false;
     const OpenGrant& grant = entry.second;
     Record record = decoded(grant.record);
     // It ended in one of the gaps since its start.
     Mark held = manifest_.last;
-    for (const Gap& gap : manifest_.gaps) {
+    for (const Gap& gap : gaps) {
       if ((gap.stream == kAllStreams || gap.stream == grant.stream) && gap.through.index > record.begin.index) {
         held = {std::min(held.index, gap.after.index), std::min(held.ms, gap.after.ms)};
       }
@@ -289,8 +336,9 @@ void Store::make_room_on_disk(uint64_t free_bytes_min) {
   has_room_ = is_enough();
 }
 
-void Store::enforce_limits(int64_t now_ms) {
-  const int64_t age_ms = to_milliseconds(limits_.age_max);
+void Store::enforce_limits(const Circumstances& circumstances) {
+  const int64_t now_ms = circumstances.now_ms;
+  const int64_t age_ms = circumstances.is_clock_steady ? to_milliseconds(limits_.age_max) : 0;
   for (size_t at = manifest_.segments.size(); age_ms != 0 && at-- > 0;) {
     const Mark through = manifest_.segments[at].through;
     // This gap covers all streams, so it absorbs the old gaps of deleted namespaces.
@@ -320,6 +368,7 @@ void Store::drop_segment(size_t position, const Gap& gap) {
   add_gap(manifest_.gaps, gap);
   manifest_.segments.erase(manifest_.segments.begin() + static_cast<ptrdiff_t>(position));
   chunks_.erase(number);
+  unread_segments_.erase(number);
   unsynced_segments_.erase(number);
   std::ignore = disk_.remove(path_of(name_of_segment(number)));
   for (auto& [id, grant] : open_) {
@@ -422,7 +471,7 @@ Answer Store::query(Query query) {
 }
 
 bool Store::scan(const SegmentInfo& segment, const Chunk& chunk, const Query& query, Page& page) {
-  read_file(disk_, name_of_segment(segment.number), chunk.offset(), chunk.bytes(), buffer_);
+  if (!read_file(disk_, name_of_segment(segment.number), chunk.offset(), chunk.bytes(), buffer_)) return false;
   for (size_t at = 0; at < chunk.bytes();) {
     const auto block = decode_block({segment.number, chunk.offset() + at}, ByteView(buffer_).substr(at));
     if (!block) return false;
@@ -449,7 +498,7 @@ std::vector<Gap> Store::gaps_for(const Query& query) const {
     if (first != manifest_.segments.end() && query.namespaces.size() == 1) listed_since = first->after;
   }
   std::vector<Gap> gaps;
-  for (Gap gap : manifest_.gaps) {
+  for (Gap gap : known_gaps()) {
     if (!query.wants_kinds_of(gap.stream)) continue;
     if (!query.lists_namespace_of(gap.stream)) {
       if (namespace_of(gap.stream) != 0 || gap.after.index >= listed_since.index) continue;

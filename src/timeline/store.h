@@ -34,9 +34,13 @@ class Store {
     uint64_t generation = 0;
     uint64_t free_bytes_min = 0;  // the room that the log and the snapshots may need
     bool is_closing = false;
+    bool is_clock_steady = true;  // Otherwise nothing is deleted for its age (steady_wall_clock.h).
   };
 
-  // Reads only the manifest. The timeline of another cluster or generation is discarded.
+  // Fails if a manifest cannot be read, or if there are segments and no manifest. A Store must then wait, because it
+  // deletes the files that its manifest does not list.
+  [[nodiscard]] static Status check_manifests(env::Disk& disk);
+  // Reads only the manifest. The timeline of another cluster or generation is discarded. Generation zero is unknown.
   Store(env::Disk& disk, const Limits& limits, uint64_t cluster, uint64_t generation);
 
   // Returns the last entry that the timeline covers, and a time before which no later one was committed.
@@ -58,6 +62,9 @@ class Store {
 
   void load();
   void load_segment(SegmentInfo& segment);
+  void load_unread_segments(int64_t now_ms);
+  // Returns the manifest's gaps, and one for each unread segment.
+  [[nodiscard]] std::vector<Gap> known_gaps() const;
   // Returns false if the block is not a sequence of records.
   bool index_block(SegmentInfo& segment, const Block& block);
 
@@ -69,7 +76,7 @@ class Store {
   [[nodiscard]] bool append_block(StreamId stream, ByteView records, const Batch& batch, int64_t now_ms);
 
   void make_room_on_disk(uint64_t free_bytes_min);
-  void enforce_limits(int64_t now_ms);
+  void enforce_limits(const Circumstances& circumstances);
   void drop_from_largest_stream(GapCause cause);
   void drop_segment(size_t position, const Gap& gap);
   void save_manifest(const Circumstances& circumstances);
@@ -93,6 +100,8 @@ class Store {
   std::unordered_map<uint64_t, OpenGrant> open_;
   bool has_unsaved_grants_ = false;
   bool is_loaded_ = false;
+  std::set<uint64_t> unread_segments_;  // absent or unreadable so far; they stay in the manifest
+  int64_t loaded_at_ms_ = 0;
   bool has_room_ = true;
   bool is_changed_ = false;  // since the manifest was last written
   bool needs_sync_ = false;

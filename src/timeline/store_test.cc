@@ -11,7 +11,9 @@
 
 #include "env/posix/disk.h"
 #include "env/testing/forwarding_disk.h"
+#include "env/testing/obscured_disk.h"
 #include "env/testing/temporary_directory.h"
+#include "timeline/steady_wall_clock.h"
 
 namespace conclave::timeline {
 namespace {
@@ -105,7 +107,8 @@ class StoreTest : public ::testing::Test {
 
   env::TemporaryDirectory directory_;
   std::unique_ptr<env::Disk> real_disk_ = env::PosixDisk::open_directory(directory_.path()).value();
-  CountingDisk disk_{*real_disk_};
+  env::ObscuredDisk obscured_{*real_disk_};
+  CountingDisk disk_{obscured_};
   Limits limits_;
   std::optional<Store> store_;
   uint64_t index_ = 0;
@@ -183,6 +186,44 @@ TEST_F(StoreTest, OldRecordsGoButAGrantThatLastsStays) {
   reopen();
   write();
   EXPECT_EQ(ask(), (Lines{"leader 3-0 ", "gap 0-3 age"}));
+}
+
+TEST_F(StoreTest, FilesThatCannotBeReadForAWhileAreKept) {
+  hold("kept");
+  write(true);
+  for (const auto fault : {env::ObscuredDisk::Fault::kAbsent, env::ObscuredDisk::Fault::kUnreadable}) {
+    obscured_.obscure(fault, "timeline/manifest");
+    EXPECT_FALSE(Store::check_manifests(disk_));
+    obscured_.obscure(fault, "timeline/0");
+    EXPECT_TRUE(Store::check_manifests(disk_));
+    reopen();
+    write();
+    ASSERT_EQ(ask().size(), 1U);
+    EXPECT_TRUE(ask().front().starts_with("gap 0-2"));
+    obscured_.reveal();
+    index_ += 20;
+    write();
+    EXPECT_EQ(ask(), Lines{"kept 1-2 released"});
+  }
+}
+
+TEST_F(StoreTest, AClockThatJumpsAheadDeletesNothingForAnHour) {
+  hold("kept");
+  write();
+  SteadyWallClock wall(limits_.age_max);
+  const auto write_at = [&](int64_t minute, int64_t error_ms) {
+    const int64_t now_ms = kStartMs + minute * 60'000 + error_ms;
+    store_->write({},
+                  {.now_ms = now_ms, .is_clock_steady = wall.is_steady(Instant(std::chrono::minutes(minute)), now_ms)});
+  };
+  constexpr int64_t kYearMs = int64_t{365} * 86'400'000;
+  write_at(0, kYearMs);
+  write_at(1, 0);
+  write_at(100, kYearMs);
+  write_at(159, kYearMs);
+  EXPECT_EQ(ask(), Lines{"kept 1-2 released"});
+  write_at(160, kYearMs);
+  EXPECT_EQ(ask(), Lines{"gap 0-2 age"});
 }
 
 TEST_F(StoreTest, AFullDiskGetsItsRoomBack) {

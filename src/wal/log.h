@@ -30,6 +30,9 @@
 
 namespace conclave::wal {
 
+class Log;
+struct Recovery;
+
 struct LogOptions {
   Owner owner;
   uint64_t segment_bytes = kSegmentBytesDefault;  // a multiple of kBlockBytes; ignored for an existing log
@@ -42,6 +45,12 @@ struct LogOptions {
   std::vector<IntactSnapshot> snapshots;
   // Set if a new log replaces a lost one. Until the first batch is written, recovery then reports may_have_lost_groups.
   bool replaces_lost_log = false;
+  // A copy of the directory may still be bringing spare segments, which would replace new files of the same names. So
+  // if a recovered log lacks spares, it skips this many numbers.
+  uint32_t slots_left_for_copy = 0;
+  // If set, this is called when the log has been read and before anything is written. It may take Recovery::groups. An
+  // error ends open(), and leaves every file as it was.
+  std::function<Status(const Log& log, Recovery& recovery)> before_writing;
 };
 
 struct Recovery {
@@ -50,6 +59,7 @@ struct Recovery {
   std::vector<RecoveredState> groups;   // sorted by id
   std::vector<Hole> holes;              // sorted by group and index
   std::vector<DamageFinding> findings;  // human-readable descriptions of damage
+  std::string read_error;               // names the last file that was absent or could not be read, with the error
   bool had_torn_tail = false;           // an incomplete final write was discarded
   uint64_t segments = 0;
   uint64_t batches = 0;
@@ -77,7 +87,7 @@ class Log {
   //   - kForeign if the log belongs to another cluster or server,
   //   - kUnreadable if segments exist but both manifests are lost,
   //   - kMalformed if the damage is too extensive to account for.
-  // After the last two, discard() the log and let the cluster readmit the server.
+  // The last two change no file, and may pass if the disk could not be read only for a moment.
   [[nodiscard]] static Result<Opened> open(env::Disk& disk, LogOptions options);
   // Deletes all files of the log. The log must not be open.
   [[nodiscard]] static Status discard(env::Disk& disk);
@@ -127,7 +137,7 @@ class Log {
 
   // Recovery, defined in open.cc.
   Status recover(Recovery& recovery);
-  Status find_spare_segments(bool& manifest_lost, uint64_t& highest_number);
+  Status find_spare_segments(bool& manifest_lost, uint64_t& highest_number, std::vector<std::string>& leftovers);
   Status start_empty(Recovery& recovery);
   Status begin_after_recovery(Replay& replay, const ScanResult& newest);
 

@@ -1,11 +1,13 @@
-// Opening and recovering the log.
+// Opening and recovering the log. It reads everything before it writes anything (LogOptions::before_writing).
 //
 // Every start begins a new segment. The remains of a torn write are therefore never partly overwritten and mixed with
 // new sectors. The new manifest also seals the old segments, so later recoveries reach the same conclusions.
 #include <algorithm>
 #include <limits>
+#include <utility>
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include "base/assert.h"
 #include "base/mark.h"
@@ -75,12 +77,14 @@ Status scan_all_segments(env::Disk& disk, const Manifest& manifest, uint32_t see
     } else if (file.error().code == ErrorCode::kNotFound || file.error().code == ErrorCode::kUnreadable) {
       REACHED(wal_segment_missing);
       image.attach_missing();
+      recovery.read_error = file.error().message;
       recovery.findings.push_back(
           {.sequence = segment.sequence, .slot = segment.slot, .what = "the segment's file is missing"});
     } else {
       return std::unexpected(std::move(file).error());
     }
     ASSIGN_OR_RETURN(newest, scan_segment(image, plan, replay));
+    if (!image.read_error().empty()) recovery.read_error = image.read_error();
     recovery.bytes += uint64_t{newest.end_sector} * kSectorBytes;
     // The newest segment was created at full size. If the file is shorter now, batches may have been lost.
     if (!segment.sealed && uint64_t{image.sectors()} * kSectorBytes < manifest.segment_bytes &&
@@ -135,6 +139,7 @@ Status Log::recover(Recovery& recovery) {
   if (!found.valid) {
     recovery.created = true;
     recovery.findings.clear();
+    recovery.read_error = fmt::format("{}", fmt::join(found.damage, ", and "));
     return start_empty(recovery);
   }
   if (found.manifest.owner != options_.owner) {
@@ -142,11 +147,10 @@ Status Log::recover(Recovery& recovery) {
                 found.manifest.owner.cluster, found.manifest.owner.node, options_.owner.cluster, options_.owner.node);
   }
   manifest_ = std::move(found.manifest);
-  RETURN_IF_ERROR(sync_recovered_files(
-      disk_, manifest_, found.second_copy_damaged ? ManifestOrder::kSecondCopyFirst : ManifestOrder::kFirstCopyFirst));
   bool manifest_lost = false;
   uint64_t highest_number = 0;
-  RETURN_IF_ERROR(find_spare_segments(manifest_lost, highest_number));
+  std::vector<std::string> leftovers;
+  RETURN_IF_ERROR(find_spare_segments(manifest_lost, highest_number, leftovers));
 
   Replay replay;
   ScanResult newest;
@@ -161,21 +165,25 @@ Status Log::recover(Recovery& recovery) {
   for (DamageFinding& finding : replay.findings()) recovery.findings.push_back(std::move(finding));
   next_batch_number_ =
       std::max(manifest_.segments.back().first_batch_number, highest_number) + manifest_.batches_per_segment();
+  for (auto& [id, replayed] : replay.groups()) {
+    recovery.groups.push_back(to_recovered_state(replayed, options_.snapshots));
+    for (const auto& [index, hole] : replayed.holes) recovery.holes.push_back(hole);
+    groups_.emplace(id, Group{.state = replayed.state, .index = std::move(replayed.index)});
+  }
+  if (options_.before_writing) RETURN_IF_ERROR(std::exchange(options_.before_writing, {})(*this, recovery));
+
+  RETURN_IF_ERROR(sync_recovered_files(
+      disk_, manifest_, found.second_copy_damaged ? ManifestOrder::kSecondCopyFirst : ManifestOrder::kFirstCopyFirst));
+  for (const std::string& path : leftovers) RETURN_IF_ERROR(disk_.remove(path));
   RETURN_IF_ERROR(choose_write_path(disk_, options_.clock, options_.write_path, recovery.write_path));
   RETURN_IF_ERROR(begin_after_recovery(replay, newest));
   // Damage may extend to old segments' first batches, so keep the old segments until the new one has a first batch.
   if (recovery.findings.size() > (recovery.had_torn_tail ? 1U : 0U))
     first_trusted_sequence_ = manifest_.segments.back().sequence;
-
-  for (auto& [id, replayed] : replay.groups()) {
-    recovery.groups.push_back(to_recovered_state(replayed, options_.snapshots));
-    for (const auto& [index, hole] : replayed.holes) recovery.holes.push_back(hole);
-    groups_.emplace(id, Group{.state = std::move(replayed.state), .index = std::move(replayed.index)});
-  }
   return {};
 }
 
-Status Log::find_spare_segments(bool& manifest_lost, uint64_t& highest_number) {
+Status Log::find_spare_segments(bool& manifest_lost, uint64_t& highest_number, std::vector<std::string>& leftovers) {
   manifest_lost = false;
   ASSIGN_OR_RETURN(const auto names, disk_.list(kLogDirectory));
   std::vector<uint32_t> unlisted;
@@ -183,8 +191,8 @@ Status Log::find_spare_segments(bool& manifest_lost, uint64_t& highest_number) {
     const std::string path = fmt::format("{}/{}", kLogDirectory, name);
     const auto slot = parse_segment_slot(name);
     if (!slot) {
-      // Delete leftovers, such as half-created segments and the probe file.
-      if (!name.starts_with("manifest-")) RETURN_IF_ERROR(disk_.remove(path));
+      // These are half-created segments and the probe file.
+      if (!name.starts_with("manifest-")) leftovers.push_back(path);
       continue;
     }
     next_slot_ = std::max(next_slot_, *slot + 1);
@@ -201,23 +209,29 @@ Status Log::find_spare_segments(bool& manifest_lost, uint64_t& highest_number) {
     if (size == manifest_.segment_bytes) {
       unlisted.push_back(*slot);
     } else {
-      RETURN_IF_ERROR(disk_.remove(path));
+      leftovers.push_back(path);
     }
   }
   for (const ManifestSegment& segment : manifest_.segments) next_slot_ = std::max(next_slot_, segment.slot + 1);
   if (manifest_lost) REACHED(wal_manifest_rolled_back);
   spare_slots_ = std::move(unlisted);
+  if (needs_spare_segments()) next_slot_ += options_.slots_left_for_copy;
   return {};
 }
 
 Status Log::start_empty(Recovery& recovery) {
+  const auto listed = disk_.list(kLogDirectory);
+  if (!listed && listed.error().code != ErrorCode::kNotFound) return std::unexpected(listed.error());
+  const std::vector<std::string> names = listed.value_or(std::vector<std::string>());
+  // With no manifest, blank segments mean an interrupted first start, and used segments mean that the manifest is lost.
+  ASSIGN_OR_RETURN(const bool is_new, are_segments_blank(disk_, names));
+  if (!is_new)
+    return fail(ErrorCode::kUnreadable, "segments exist, but no copy of the manifest can be read: {}",
+                recovery.read_error);
+  if (options_.before_writing) RETURN_IF_ERROR(std::exchange(options_.before_writing, {})(*this, recovery));
   Status made = disk_.create_directory(kLogDirectory);
   if (!made && made.error().code != ErrorCode::kAlreadyExists) return made;
   RETURN_IF_ERROR(disk_.sync_directory(""));
-  ASSIGN_OR_RETURN(const auto names, disk_.list(kLogDirectory));
-  // With no manifest, blank segments mean an interrupted first start, and used segments mean that the manifest is lost.
-  ASSIGN_OR_RETURN(const bool is_new, are_segments_blank(disk_, names));
-  if (!is_new) return fail(ErrorCode::kUnreadable, "segments exist, but no copy of the manifest can be read");
   for (const std::string& name : names) RETURN_IF_ERROR(disk_.remove(fmt::format("{}/{}", kLogDirectory, name)));
   manifest_.owner = options_.owner;
   manifest_.segment_bytes = options_.segment_bytes;

@@ -56,6 +56,7 @@ void SegmentImage::attach_missing() {
   window_start_sector_ = 0;
   sector_missing_.clear();
   status_ = {};
+  read_error_.clear();
 }
 
 void SegmentImage::load(uint32_t up_to) {
@@ -64,6 +65,7 @@ void SegmentImage::load(uint32_t up_to) {
         uint64_t{from} * kSectorBytes,
         {buffer_.data() + size_t{from - window_start_sector_} * kSectorBytes, size_t{count} * kSectorBytes});
     if (got) return true;
+    if (read_error_.empty()) read_error_ = got.error().message;
     if (got.error().code != ErrorCode::kUnreadable && got.error().code != ErrorCode::kOutOfRange && status_)
       status_ = got;
     return false;

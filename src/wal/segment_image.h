@@ -27,6 +27,8 @@ class SegmentImage {
   [[nodiscard]] const char* sector(uint32_t sector_index);
   // Returns any error other than an unreadable sector. After such an error, recovery must stop.
   [[nodiscard]] const Status& status() const { return status_; }
+  // Returns the message of the first read that failed, or nothing.
+  [[nodiscard]] const std::string& read_error() const { return read_error_; }
 
  private:
   void load(uint32_t up_to);
@@ -39,6 +41,7 @@ class SegmentImage {
   uint32_t loaded_sector_count_ = 0;
   uint32_t window_start_sector_ = 0;  // the first sector in the buffer; earlier sectors appear missing
   Status status_;
+  std::string read_error_;
 };
 
 }  // namespace conclave::wal

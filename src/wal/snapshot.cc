@@ -274,18 +274,19 @@ Result<bool> SnapshotReader::advance(std::string* content) {
   return true;
 }
 
+Result<SnapshotHeader> check_snapshot(env::Disk& disk, const SnapshotName& name) {
+  ASSIGN_OR_RETURN(const auto reader, SnapshotReader::open(disk, name));
+  for (bool more = true; more;) {
+    ASSIGN_OR_RETURN(more, reader->skip());
+  }
+  return reader->header();
+}
+
 Result<SnapshotSurvey> survey_snapshots(env::Disk& disk) {
   ASSIGN_OR_RETURN(const auto names, list_snapshots(disk));
   SnapshotSurvey survey;
-  const auto check = [&](const SnapshotName& name) -> Result<SnapshotHeader> {
-    ASSIGN_OR_RETURN(const auto reader, SnapshotReader::open(disk, name));
-    for (bool more = true; more;) {
-      ASSIGN_OR_RETURN(more, reader->skip());
-    }
-    return reader->header();
-  };
   for (const SnapshotName& name : names) {
-    Result<SnapshotHeader> good = check(name);
+    Result<SnapshotHeader> good = check_snapshot(disk, name);
     if (good) {
       survey.good.push_back(std::move(*good));
       continue;

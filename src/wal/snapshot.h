@@ -33,8 +33,8 @@ struct SnapshotName {
 
 // Returns all snapshots, sorted by group and position. A missing directory yields an empty list.
 [[nodiscard]] Result<std::vector<SnapshotName>> list_snapshots(env::Disk& disk);
-// Must be called first at startup. Deletes half-written local snapshots, keeps partial transfers, and syncs the
-// directory.
+// Must be called before a start relies on a snapshot. Deletes half-written local snapshots, keeps partial transfers,
+// and syncs the directory.
 [[nodiscard]] Status remove_unfinished_snapshots(env::Disk& disk);
 struct SnapshotSurvey;
 // Deletes partial transfers at startup. A group's newest transfer is kept if it is ahead of its intact snapshots.
@@ -107,6 +107,9 @@ class SnapshotReader {
   bool has_skipped_blocks_ = false;  // true once skip() has been called
   std::string bytes_;
 };
+
+// Reads the whole file, and checks each of its blocks.
+[[nodiscard]] Result<SnapshotHeader> check_snapshot(env::Disk& disk, const SnapshotName& name);
 
 // The intact and the damaged snapshots, sorted by group and position. The survey does not decompress the files, so
 // loading can still fail, and the caller must then fall back to an older snapshot.

@@ -8,6 +8,7 @@
 
 #include "net/peer/peer_frame.h"
 #include "node/common/frame.h"
+#include "node/repair_evidence.h"
 #include "node/replica.h"
 #include "raft/codec.h"
 #include "server/formation/bootstrap.h"
@@ -323,8 +324,14 @@ TEST(Frames, AKindThatIsNotKnownIsRefused) {
 
 TEST(Frames, AConsensusMessageStandsBehindItsKind) {
   const auto golden = read_golden_text(kMessages);
-  EXPECT_TRUE(node::is_from_leader(std::string(1, '\x01') + golden.at("append_request")));
-  EXPECT_FALSE(node::is_from_leader(std::string(1, '\x01') + golden.at("hello")));
+  const NodeId receiver = raft::OwnedMessage::decode(golden.at("append_request")).value().message().header.to;
+  const auto is_from_leader = [&](const std::string& name) {
+    return !node::RepairEvidence(Instant(), receiver, kBoot)
+                .on_frame(Instant(), NodeId(1), '\x01' + golden.at(name))
+                .reply.empty();
+  };
+  EXPECT_TRUE(is_from_leader("append_request"));
+  EXPECT_FALSE(is_from_leader("hello"));
 }
 
 // ---- The link ----

@@ -28,6 +28,7 @@ class AFounderWithoutJoin(Historian):
 
     def test_it_is_readmitted(self):
         self.assertRegex(self.advice, "n1 needs a --join")
+        wait_until("doctor names it", lambda: "n1 has no --join" in self.conclave("doctor", code=None))
         self.wipe(self.founder)
         self.start(self.founder)
         self.conclave("lock", "job", "--try", "--", "true", code=HELD)

@@ -155,7 +155,7 @@ class Alone(FirstStart):
             self.start(self.server)
             done = self.conclave("kv", "get", "a")
             self.assertEqual(done.returncode, UNAVAILABLE)
-            self.assertIn("lost its data", done.stderr)
+            self.assertIn("cannot read its data", done.stderr)
             self.server.stop()
 
     def test_a_log_that_is_gone_is_no_new_one(self):
@@ -167,9 +167,9 @@ class Alone(FirstStart):
         log.rename(self.server.data / "elsewhere")
         for _ in range(2):
             self.start(self.server)
-            self.assertIn("lost its data", self.conclave("kv", "get", "a").stderr)
+            self.assertIn("cannot read its data", self.conclave("kv", "get", "a").stderr)
             self.server.stop()
-        subprocess.run(["rm", "-r", str(log)], check=True, timeout=30)
+        self.assertFalse(log.exists())
         (self.server.data / "elsewhere").rename(log)
         self.start(self.server)
         wait_until("all is there again", lambda: self.conclave("kv", "get", "a").stdout == "b\n")
@@ -238,7 +238,7 @@ class Three(FirstStart):
             subprocess.run(["rm", "-r", str(server.data)], check=True, timeout=30)
         self.start(*self.servers)
         self.assertIn("n2 has or has lost the data of an earlier cluster", self.init(expected=1))
-        self.assertIn("n2 has or has lost the data of an earlier cluster", self.init(expected=1, at=lost))
+        self.assertIn("n2 cannot read its data", self.init(expected=1, at=lost))
         lost.stop()
         subprocess.run(["rm", "-r", str(lost.data)], check=True, timeout=30)
         self.start(lost)

@@ -323,6 +323,7 @@ class MemberAdditionCall : public MembershipCall {
 
   void on_state_read() override {
     const std::vector<etcdserverpb::Member> members = list_members(context());
+    skip_ids_of_moved_members(members);
     const auto is_same = [this](const etcdserverpb::Member& member) {
       const bool has_name = !member_.name().empty() && member.name() == member_.name();
       return NodeId(member.id()) == id() || (has_name && NodeId(member.id()) != change_.replaced);
@@ -363,6 +364,17 @@ class MemberAdditionCall : public MembershipCall {
   }
 
  private:
+  // A member that moves keeps the id of its first address, so a later one at that address takes the next free id. Its
+  // server learns that from the members' greetings (server/formation/formation.h).
+  void skip_ids_of_moved_members(const std::vector<etcdserverpb::Member>& members) {
+    const auto has_moved_with_id = [this](const etcdserverpb::Member& member) {
+      return NodeId(member.id()) == id() && !member.peerurls().empty() &&
+             address_of_url(member.peerurls(0)) != address_of_url(member_.peerurls(0));
+    };
+    while (std::ranges::any_of(members, has_moved_with_id)) change_.id = NodeId(id().value() + 1);
+    member_.set_id(id().value());
+  }
+
   etcdserverpb::Member member_;
   node::MemberChange change_;
 };

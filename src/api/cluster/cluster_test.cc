@@ -132,12 +132,12 @@ TEST_F(ClusterTest, MembersComeAndGo) {
   update.set_peerurls(0, "http://[::1]:2480");
   (void)change<etcdserverpb::MemberUpdateResponse>(cluster_, "etcdserverpb.Cluster/MemberUpdate", update, at);
   EXPECT_EQ(replaced(), "http://n4:02380");
-  auto again = cluster_.open("/etcdserverpb.Cluster/MemberAdd", at);
-  again->send_request(add);
-  cluster_.advance(1s);
-  EXPECT_EQ(again->outcome(), "9 etcdserver: member ID already exist") << "its id is that of where it was";
+  const auto again = change<etcdserverpb::MemberAddResponse>(cluster_, "etcdserverpb.Cluster/MemberAdd", add, at);
+  EXPECT_EQ(again.member().id(), id + 1) << "the old address is free, but its id is not";
 
   etcdserverpb::MemberRemoveRequest remove;
+  remove.set_id(id + 1);
+  (void)change<etcdserverpb::MemberRemoveResponse>(cluster_, "etcdserverpb.Cluster/MemberRemove", remove, at);
   remove.set_id(id);
   const auto removed =
       change<etcdserverpb::MemberRemoveResponse>(cluster_, "etcdserverpb.Cluster/MemberRemove", remove, at);

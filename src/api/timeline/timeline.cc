@@ -12,6 +12,7 @@
 #include "api/call/context.h"
 #include "api/cluster/members.h"
 #include "timeline/recorder.h"
+#include "timeline/steady_wall_clock.h"
 #include "timeline/store.h"
 
 namespace conclave::api {
@@ -123,6 +124,7 @@ class Timeline::Impl final : public TimerTarget {
 
   std::shared_ptr<StoreJob> job_;
   Instant job_started_at_{};
+  timeline::SteadyWallClock wall_clock_{options_.limits.age_max};
   uint64_t stored_bytes_ = 0;
   // The namespaces take turns.
   std::map<uint64_t, std::deque<std::pair<RequestId, timeline::Query>>> waiting_queries_;
@@ -306,6 +308,7 @@ std::shared_ptr<Timeline::Impl::StoreJob> Timeline::Impl::make_job() {
                         .current_ms = current_ms_,
                         .generation = generation(),
                         .free_bytes_min = options_.free_bytes_min + 2 * context_.keyspace().store().used_bytes()};
+  job->circumstances.is_clock_steady = wall_clock_.is_steady(context_.now(), job->circumstances.now_ms);
   return job;
 }
 

@@ -100,11 +100,15 @@ Outcome<> run_plan(const PlanArguments& arguments) {
       print_progress(survivor.error().message);
       continue;
     }
+    if (!survivor && arguments.directories.size() > 1 && survivor.error().code == ErrorCode::kUnreadable) {
+      print_warning(survivor.error().message + ". The plan leaves it out, but keep it: it may have the newest writes");
+      continue;
+    }
     if (!survivor) return std::unexpected(recovery_failure(survivor.error()));
     survivors.push_back(std::move(*survivor));
   }
   if (survivors.empty())
-    return failed(kNegativeResult, "no directory holds any data", "Use `conclave snapshot restore`.");
+    return failed(kNegativeResult, "no directory holds any data that can be read", "Use `conclave snapshot restore`.");
   ASSIGN_OR_RETURN(const auto plan, outcome_of(server::plan_recovery(std::move(survivors)), recovery_failure));
   for (const server::Survivor& survivor : plan.survivors)
     std::ranges::for_each(warnings_about(survivor), print_warning);

@@ -217,7 +217,8 @@ Outcome<> run(const StartOptions& options, const ConfigReloader& configuration,
   start_signal_thread(**server, configuration, signals);
   (*server)->run();
   // Leak the server, because the signal thread still refers to it.
-  [[maybe_unused]] const server::Server* kept = server->release();
+  const server::Server* kept = server->release();
+  if (kept->was_started_after_removal()) return exit_with(kLocalIo);
   return {};
 }
 

@@ -99,6 +99,11 @@ bool has_quorum(const Overview& overview, const std::optional<v1::StatusResponse
   return overview.has_leader() && overview.voters > 0 && overview.reachable_voters >= overview.quorum();
 }
 
+// Full disks leave the quorum, but the cluster takes no writes.
+bool are_disks_full(const std::optional<v1::StatusResponse>& view) {
+  return view && std::ranges::count(view->findings(), "disks_full", &v1::Finding::name) > 0;
+}
+
 std::string quorum_line(const Overview& overview) {
   const auto reachable = static_cast<size_t>(
       std::ranges::count_if(overview.servers, [](const ServerStatus& server) { return server.reachable(); }));
@@ -259,11 +264,11 @@ Outcome<Frame> render_frame(Endpoints& endpoints, const Arguments& arguments, bo
   if (const auto& refusal = endpoints.view_access_failure(); refusal && !view) return std::unexpected(*refusal);
   // The table needs only the cluster view. The JSON output also includes each endpoint's own status.
   if (view && !arguments.json) {
-    is_available = view->has_quorum();
+    is_available = view->has_quorum() && !are_disks_full(view);
     return Frame{view_text(*view, endpoints.clock().wall_milliseconds() / 1000), fingerprint_of(*view)};
   }
   const Overview overview = query_servers(endpoints, arguments.common.timeout);
-  is_available = has_quorum(overview, view);
+  is_available = has_quorum(overview, view) && !are_disks_full(view);
   return Frame{arguments.json ? json_of(overview, view).text() + '\n' : table_text(overview),
                view ? fingerprint_of(*view) : quorum_line(overview)};
 }

@@ -1,6 +1,10 @@
 #include "node/membership/placement.h"
 
+#include <algorithm>
+
 #include <fmt/format.h>
+
+#include "keyspace/commands/internal_command.h"
 
 namespace conclave::node {
 namespace {
@@ -68,6 +72,16 @@ std::string url_override_record_key(NodeId member) {
 std::array<std::string, 4> record_keys_of_member(NodeId member) {
   return {member_record_key(member), url_override_record_key(member), placement_record_key(member),
           replica_record_key(member)};
+}
+
+bool writes_member_record(const keyspace::CommandHeader& header, ByteView body) {
+  keyspace::InternalCommand command;
+  if (header.kind != keyspace::CommandKind::kInternal || keyspace::decode(body, command) != keyspace::ErrorId::kNone)
+    return false;
+  return std::ranges::any_of(command.operations, [](const keyspace::InternalOperation& operation) {
+    return operation.kind == keyspace::InternalOperation::Kind::kRecordPut &&
+           operation.key.starts_with(kMemberRecordPrefix);
+  });
 }
 
 void forget_members(keyspace::Tables& tables) {

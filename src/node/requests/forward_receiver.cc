@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "base/mark.h"
+#include "node/membership/placement.h"
 
 namespace conclave::node {
 
@@ -50,7 +51,8 @@ void ForwardReceiver::on(Instant now, NodeId from, const ForwardRequest& frame) 
       ++context_.counters.frames_refused;
       return;
     }
-    if (lane == WriteLane::kRelease && purposes_.read(command.header, command.body) == keyspace::Purpose::kOther)
+    if (lane == WriteLane::kRelease && purposes_.read(command.header, command.body) == keyspace::Purpose::kOther &&
+        !(driver_.disk_full() && writes_member_record(command.header, command.body)))
       lane = WriteLane::kWrite;
     commands.push_back(SharedBytes::copy_of(frame.commands[i]));
   }

@@ -37,12 +37,16 @@ Status Housekeeping::work(std::vector<StorageResult>& results) {
 
 // ---- Writing local snapshots ----
 
-// Frees space by deleting the older snapshot, which is needed only if the newest is corrupt. Losing that fallback is
+// Frees space by deleting the older snapshot, if the newest can be read back whole. Losing that fallback is
 // less risky than a full disk, which could keep the server from ever catching up or trimming its log.
 Status Housekeeping::free_disk_space(GroupId group) {
   space_gauge_.set_snapshot_out_of_space(true);
   const auto marked = logged_snapshot_index_.find(group);
   if (marked == logged_snapshot_index_.end()) return {};
+  ASSIGN_OR_RETURN(std::vector<wal::SnapshotName> names, wal::list_snapshots(disk_));
+  std::erase_if(names,
+                [&](const wal::SnapshotName& name) { return name.group != group || name.last.index > marked->second; });
+  if (names.size() < 2 || !wal::check_snapshot(disk_, names.back())) return {};
   const auto pruned = wal::prune_snapshots(disk_, group, marked->second, 1);
   return pruned || pruned.error().code == ErrorCode::kNotFound ? Status() : std::unexpected(pruned.error());
 }

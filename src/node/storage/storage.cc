@@ -13,6 +13,9 @@
 namespace conclave::node {
 namespace {
 
+// This is more segments than a log has.
+constexpr uint32_t kSlotsLeftForCopy = 4096;
+
 // Returns the intact snapshots that belong to this cluster.
 std::vector<wal::IntactSnapshot> intact_snapshots(const wal::SnapshotSurvey& survey, ClusterId cluster) {
   std::vector<wal::IntactSnapshot> good;
@@ -30,6 +33,27 @@ Result<std::unique_ptr<keyspace::Keyspace>> load(env::Disk& disk, GroupId group,
   return load.take_keyspace();
 }
 
+std::string describe_damage(const wal::SnapshotName& name, const Error& error) {
+  return fmt::format("{}: {}", wal::snapshot_path(name), error.message);
+}
+
+std::unexpected<Error> doubt_about(const wal::Recovery& recovery) {
+  if (!recovery.read_error.empty()) return fail(ErrorCode::kUnreadable, "{}", recovery.read_error);
+  if (recovery.findings.empty())
+    return fail(ErrorCode::kUnreadable, "an earlier start found {}/ damaged", wal::kLogDirectory);
+  const wal::DamageFinding& last = recovery.findings.back();
+  return fail(ErrorCode::kUnreadable, "{}: {}",
+              last.slot == 0 ? std::string(wal::kLogDirectory) : wal::segment_path(last.slot), last.what);
+}
+
+// Returns whether the server may have acknowledged a vote or an entry of which the log shows nothing.
+bool may_have_forgotten(const wal::Recovery& recovery, bool had_log) {
+  if (recovery.created) return had_log;
+  if (recovery.groups.empty()) return recovery.may_have_lost_groups && !recovery.findings.empty();
+  return std::ranges::any_of(recovery.groups,
+                             [](const RecoveredState& group) { return group.certainty != StateCertainty::kCertain; });
+}
+
 // Loads the newest intact snapshot that the log continues from. If the snapshot recorded in the log is damaged, the
 // older snapshot is loaded instead.
 Result<RecoveredReplica> restore_replica(env::Disk& disk, ClusterId cluster, RecoveredState&& recovered,
@@ -41,7 +65,8 @@ Result<RecoveredReplica> restore_replica(env::Disk& disk, ClusterId cluster, Rec
            header.metadata.last.index.next() >= first;
   };
   RecoveredReplica found;
-  std::optional<Error> damage;
+  std::string damage = wal::snapshot_path({.group = group, .last = recovered.snapshot.last}) + " is missing";
+  if (!survey.damaged.empty()) damage = describe_damage(survey.damaged.back().first, survey.damaged.back().second);
   for (const wal::SnapshotHeader& header : std::views::reverse(survey.good)) {
     if (!fits(header)) continue;
     Result<std::unique_ptr<keyspace::Keyspace>> loaded = load(disk, group, header.metadata);
@@ -53,12 +78,12 @@ Result<RecoveredReplica> restore_replica(env::Disk& disk, ClusterId cluster, Rec
     }
     const ErrorCode code = loaded.error().code;
     if (code != ErrorCode::kMalformed && code != ErrorCode::kUnreadable) return std::unexpected(loaded.error());
-    damage = std::move(loaded).error();
+    damage = describe_damage({.group = group, .last = header.metadata.last}, loaded.error());
   }
   if (found.keyspace == nullptr) {
     if (first > LogIndex(1) && recovered.last.index.value() > 0) {
-      return fail(ErrorCode::kUnreadable, "no good snapshot is left of group {} before its log's first entry {}{}",
-                  group, first, damage ? ": " + damage->message : "");
+      return fail(ErrorCode::kUnreadable, "no good snapshot is left before the log's first entry {}: {}", first,
+                  damage);
     }
     recovered.snapshot = {};
     found.keyspace = std::make_unique<keyspace::Keyspace>();
@@ -70,21 +95,35 @@ Result<RecoveredReplica> restore_replica(env::Disk& disk, ClusterId cluster, Rec
 
 }  // namespace
 
+Membership membership_of(const RecoveredState& recovered) {
+  Membership membership = recovered.snapshot.membership;
+  for (const Entry& entry : recovered.entries) {
+    if (entry.type != EntryType::kConfiguration) continue;
+    if (auto decoded = Membership::decode(entry.payload.view())) membership = *decoded;
+  }
+  return membership;
+}
+
 Storage::Storage(env::Disk& disk, env::Clock& clock, const StorageOptions& options, std::unique_ptr<wal::Log> log)
     : housekeeping_(disk, options, log->segment_bytes(), space_gauge_), journal_(std::move(log), clock, space_gauge_) {}
 
 // ---- Opening ----
 
 Result<Storage::Opened> Storage::open(env::Disk& disk, env::Clock& clock, const StorageOptions& options) {
-  Result<Opened> opened = try_open(disk, clock, options, false);
+  EarlierTries earlier;
+  Result<Opened> opened = try_open(disk, clock, options, earlier);
+  // A fault that ends while the log is being read leaves holes only in that one reading.
+  if (!opened && earlier.found_holes) opened = try_open(disk, clock, options, earlier);
   if (opened) return opened;
   const ErrorCode code = opened.error().code;
-  // If the data is beyond repair, delete it and start empty. The leader will readmit this server.
   if (code != ErrorCode::kUnreadable && code != ErrorCode::kMalformed) return opened;
-  REACHED(storage_discarded);
   const std::string reason = opened.error().message;
+  if (!options.may_give_up_data) return fail(ErrorCode::kUnreadable, "{}", reason);
+  // The log goes before the leader sends the state, so the disk needs no room for two.
+  REACHED(storage_discarded);
   RETURN_IF_ERROR(wal::Log::discard(disk));
-  opened = try_open(disk, clock, options, true);
+  earlier.discarded_log = true;
+  opened = try_open(disk, clock, options, earlier);
   if (opened) {
     opened->data_discarded = true;
     opened->discard_reason = reason;
@@ -93,28 +132,39 @@ Result<Storage::Opened> Storage::open(env::Disk& disk, env::Clock& clock, const 
 }
 
 Result<Storage::Opened> Storage::try_open(env::Disk& disk, env::Clock& clock, const StorageOptions& options,
-                                          bool data_discarded) {
-  RETURN_IF_ERROR(wal::remove_unfinished_snapshots(disk));
+                                          EarlierTries& earlier) {
   ASSIGN_OR_RETURN(const wal::SnapshotSurvey survey, wal::survey_snapshots(disk));
-  RETURN_IF_ERROR(wal::remove_abandoned_transfers(disk, survey));
-  wal::LogOptions log_options{.owner = options.owner,
-                              .segment_bytes = options.segment_bytes,
-                              .write_path = options.write_path,
-                              .clock = &clock,
-                              .snapshots = intact_snapshots(survey, options.owner.cluster),
-                              .replaces_lost_log = data_discarded};
-  ASSIGN_OR_RETURN(wal::Log::Opened log, wal::Log::open(disk, log_options));
+  const bool had_log = options.had_log || !survey.good.empty() || !survey.damaged.empty();
   Opened opened;
+  const auto load_replicas = [&](const wal::Log& log, wal::Recovery& recovery) -> Status {
+    if (!options.may_give_up_data && may_have_forgotten(recovery, had_log)) return doubt_about(recovery);
+    const bool has_holes = !options.may_give_up_data && !recovery.holes.empty();
+    if (has_holes && !std::exchange(earlier.found_holes, true)) return doubt_about(recovery);
+    for (RecoveredState& recovered : std::exchange(recovery.groups, {})) {
+      const GroupId group = recovered.group;
+      ASSERT(log.state(group) != nullptr);
+      ASSIGN_OR_RETURN(RecoveredReplica found,
+                       restore_replica(disk, options.owner.cluster, std::move(recovered), *log.state(group), survey));
+      if (has_holes && membership_of(found.recovered).members().size() < 2) return doubt_about(recovery);
+      opened.replicas.emplace(group, std::move(found));
+    }
+    RETURN_IF_ERROR(wal::remove_unfinished_snapshots(disk));
+    return wal::remove_abandoned_transfers(disk, survey);
+  };
+  const wal::LogOptions log_options{.owner = options.owner,
+                                    .segment_bytes = options.segment_bytes,
+                                    .write_path = options.write_path,
+                                    .clock = &clock,
+                                    .snapshots = intact_snapshots(survey, options.owner.cluster),
+                                    .replaces_lost_log = earlier.discarded_log,
+                                    .slots_left_for_copy = options.had_log ? kSlotsLeftForCopy : 0,
+                                    .before_writing = load_replicas};
+  ASSIGN_OR_RETURN(wal::Log::Opened log, wal::Log::open(disk, log_options));
   opened.storage.reset(new Storage(disk, clock, options, std::move(log.log)));
   opened.recovery = std::move(log.recovery);
-  for (RecoveredState& recovered : std::exchange(opened.recovery.groups, {})) {
-    const GroupId group = recovered.group;
-    const wal::GroupState* state = opened.storage->journal_.state(group);
-    ASSERT(state != nullptr);
-    ASSIGN_OR_RETURN(RecoveredReplica found,
-                     restore_replica(disk, options.owner.cluster, std::move(recovered), *state, survey));
-    opened.replicas.emplace(group, std::move(found));
-    opened.storage->housekeeping_.add(SnapshotLoggedJob{.group = group, .last = state->snapshot_last.index});
+  for (const auto& [group, replica] : opened.replicas) {
+    const LogIndex last = opened.storage->journal_.state(group)->snapshot_last.index;
+    opened.storage->housekeeping_.add(SnapshotLoggedJob{.group = group, .last = last});
   }
   return opened;
 }
@@ -133,6 +183,23 @@ Result<Storage::Inspection> Storage::inspect(env::Disk& disk, ClusterId cluster)
     seen.replicas.emplace(group, std::move(found));
   }
   return seen;
+}
+
+Result<RecoveredReplica> Storage::inspect_snapshot(env::Disk& disk, ClusterId cluster, GroupId group) {
+  ASSIGN_OR_RETURN(const wal::SnapshotSurvey survey, wal::survey_snapshots(disk));
+  for (const wal::SnapshotHeader& header : std::views::reverse(survey.good)) {
+    if (header.cluster != cluster || header.group != group) continue;
+    Result<std::unique_ptr<keyspace::Keyspace>> loaded = load(disk, group, header.metadata);
+    if (!loaded) continue;
+    RecoveredReplica found{.keyspace = std::move(*loaded)};
+    found.recovered = {.group = group,
+                       .certainty = StateCertainty::kVoteUncertain,
+                       .snapshot = header.metadata,
+                       .last = header.metadata.last,
+                       .commit = header.metadata.last.index};
+    return found;
+  }
+  return fail(ErrorCode::kNotFound, "there is no intact snapshot");
 }
 
 // ---- A new cluster ----

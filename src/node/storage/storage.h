@@ -30,6 +30,9 @@ struct RecoveredReplica {
   std::unique_ptr<keyspace::Keyspace> keyspace;  // loaded from recovered.snapshot
 };
 
+// Returns the latest configuration in the log, whether or not it is committed.
+[[nodiscard]] Membership membership_of(const RecoveredState& recovered);
+
 class Storage {
  public:
   struct Opened {
@@ -40,7 +43,8 @@ class Storage {
     std::string discard_reason;
   };
   // Recovers the log and loads each replica's newest intact snapshot. Fails with kLocked, kForeign, kVersion, kIo or
-  // kNoSpace.
+  // kNoSpace. If acknowledged data may be missing, it changes no file and fails with kUnreadable, unless
+  // options.may_give_up_data is set. Holes are accepted if there are peers to fill them.
   [[nodiscard]] static Result<Opened> open(env::Disk& disk, env::Clock& clock, const StorageOptions& options);
   // The result of reading a data directory without modifying it.
   struct Inspection {
@@ -48,6 +52,8 @@ class Storage {
     std::map<GroupId, RecoveredReplica> replicas;
   };
   [[nodiscard]] static Result<Inspection> inspect(env::Disk& disk, ClusterId cluster);
+  // Loads the group's newest intact snapshot without the log. Fails with kNotFound if there is none.
+  [[nodiscard]] static Result<RecoveredReplica> inspect_snapshot(env::Disk& disk, ClusterId cluster, GroupId group);
   Storage(const Storage&) = delete;
   Storage& operator=(const Storage&) = delete;
 
@@ -82,9 +88,13 @@ class Storage {
  private:
   Storage(env::Disk& disk, env::Clock& clock, const StorageOptions& options, std::unique_ptr<wal::Log> log);
 
-  // `data_discarded` is true if the directory's previous log has just been deleted.
+  // What the earlier tries of one open() have found and done.
+  struct EarlierTries {
+    bool found_holes = false;
+    bool discarded_log = false;
+  };
   static Result<Opened> try_open(env::Disk& disk, env::Clock& clock, const StorageOptions& options,
-                                 bool data_discarded);
+                                 EarlierTries& earlier);
   void exchange_jobs();
 
   wal::SpaceGauge space_gauge_;

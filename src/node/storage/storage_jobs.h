@@ -138,6 +138,10 @@ struct StorageOptions {
   wal::WritePath write_path = wal::WritePath::kBuffered;
   size_t chunk_bytes = size_t{256} << 10;  // the size of the snapshot chunks sent to peers
   bool compress_snapshots = true;
+  // The directory is known to have held a log, so an absent one is not a first start.
+  bool had_log = false;
+  // Storage::open() may overwrite or delete what it cannot read. This needs RepairEvidence (repair_evidence.h).
+  bool may_give_up_data = false;
 };
 
 }  // namespace conclave::node

@@ -17,7 +17,7 @@
 namespace conclave::node {
 namespace {
 
-constexpr GroupId kGroup{1};
+constexpr GroupId kStoredGroup{1};
 constexpr ClusterId kCluster{7};
 
 Entry command(uint64_t index, uint64_t term, size_t bytes = 20) {
@@ -50,7 +50,7 @@ class Server {
     storage = std::move(opened->storage);
     recovery = std::move(opened->recovery);
     data_discarded = opened->data_discarded;
-    const auto at = opened->replicas.find(kGroup);
+    const auto at = opened->replicas.find(kStoredGroup);
     if (at != opened->replicas.end()) found = std::move(at->second);
   }
   std::vector<StorageResult> work() {
@@ -68,16 +68,16 @@ class Server {
     return all;
   }
   void persist(wal::Batch batch) {
-    finish(PersistJob{.group = kGroup, .sequence = ++sequence, .batch = std::move(batch)});
+    finish(PersistJob{.group = kStoredGroup, .sequence = ++sequence, .batch = std::move(batch)});
   }
   void append(uint64_t from, uint64_t to, uint64_t term) {
     for (uint64_t index = from; index <= to; ++index) {
       wal::Batch batch;
-      batch.append(kGroup, command(index, term));
+      batch.append(kStoredGroup, command(index, term));
       persist(std::move(batch));
     }
   }
-  void bootstrap() { persist(Storage::bootstrap_batch(kGroup, NodeId(id_), membership())); }
+  void bootstrap() { persist(Storage::bootstrap_batch(kStoredGroup, NodeId(id_), membership())); }
   static Membership membership() {
     const std::array ids = {NodeId(1), NodeId(2)};
     return Membership::of_voters(ids);
@@ -101,11 +101,11 @@ class Server {
     }
     keyspace.skip(LogIndex(index));
     const SnapshotMetadata metadata{.last = {.term = Term(term), .index = LogIndex(index)}, .membership = membership()};
-    finish(SnapshotBeginJob{.group = kGroup, .metadata = metadata});
+    finish(SnapshotBeginJob{.group = kStoredGroup, .metadata = metadata});
     keyspace::SnapshotReader reader(keyspace);
     bool stored = false;
     for (bool last = false; !last;) {
-      SnapshotContentJob job{.group = kGroup};
+      SnapshotContentJob job{.group = kStoredGroup};
       last = job.last = reader.read(job.content);
       for (const StorageResult& result : finish(std::move(job))) {
         stored = stored || std::holds_alternative<SnapshotStored>(result);
@@ -133,7 +133,7 @@ class Server {
 };
 
 ChunkRead read_chunk(Server& from, const SnapshotMetadata& metadata, uint64_t offset) {
-  auto results = from.finish(ChunkReadJob{.group = kGroup, .metadata = metadata, .offset = offset, .message = 1});
+  auto results = from.finish(ChunkReadJob{.group = kStoredGroup, .metadata = metadata, .offset = offset, .message = 1});
   EXPECT_EQ(results.size(), 1U);
   return std::get<ChunkRead>(std::move(results.at(0)));
 }
@@ -144,7 +144,7 @@ void transfer(Server& from, Server& to, const SnapshotMetadata& metadata) {
   for (int chunks = 0; chunks < 1000; ++chunks) {
     const ChunkRead chunk = read_chunk(from, metadata, offset);
     ASSERT_TRUE(chunk.found);
-    const auto results = to.finish(ChunkStoreJob{.group = kGroup,
+    const auto results = to.finish(ChunkStoreJob{.group = kStoredGroup,
                                                  .from = NodeId(1),
                                                  .metadata = metadata,
                                                  .offset = offset,
@@ -179,7 +179,7 @@ TEST(Storage, ASnapshotReceivedAndNotInstalledIsNoPastOfAnotherLog) {
   // After it is installed, the snapshot is used.
   transfer(leader, follower, metadata);
   wal::Batch install;
-  install.install(kGroup, metadata);
+  install.install(kStoredGroup, metadata);
   follower.persist(std::move(install));
   follower.start();
   ASSERT_TRUE(follower.found);
@@ -208,8 +208,8 @@ TEST(Storage, AnOlderSnapshotServesWhereTheNewerCannotBeLoaded) {
   server.append(2, 20, 2);
   const SnapshotMetadata older = server.take_snapshot(2, 9);
   const SnapshotMetadata newer{.last = {.term = Term(2), .index = LogIndex(15)}, .membership = Server::membership()};
-  server.finish(SnapshotBeginJob{.group = kGroup, .metadata = newer});
-  server.finish(SnapshotContentJob{.group = kGroup, .content = "no state", .last = true});
+  server.finish(SnapshotBeginJob{.group = kStoredGroup, .metadata = newer});
+  server.finish(SnapshotContentJob{.group = kStoredGroup, .content = "no state", .last = true});
   server.start();
   ASSERT_TRUE(server.found);
   EXPECT_FALSE(server.data_discarded);
@@ -259,8 +259,8 @@ class IncrementalSnapshotTest : public ::testing::Test {
   static int work_until(Server& server, uint64_t& index, IsDone is_done) {
     for (int calls = 1; calls < 10'000; ++calls) {
       wal::Batch batch;
-      batch.append(kGroup, command(++index, 9));
-      server.storage->add(PersistJob{.group = kGroup, .sequence = ++server.sequence, .batch = std::move(batch)});
+      batch.append(kStoredGroup, command(++index, 9));
+      server.storage->add(PersistJob{.group = kStoredGroup, .sequence = ++server.sequence, .batch = std::move(batch)});
       server.disk->bytes_read = 0;
       auto results = server.work();
       EXPECT_LE(server.disk->bytes_read, kReadMax);
@@ -280,7 +280,7 @@ TEST_F(IncrementalSnapshotTest, LoadingAStateDelaysNoWrite) {
   server.bootstrap();
   const SnapshotMetadata metadata = server.take_snapshot(1, kValues + 1, kValues);
   uint64_t index = 1;
-  server.storage->add(LoadSnapshotJob{.group = kGroup, .metadata = metadata});
+  server.storage->add(LoadSnapshotJob{.group = kStoredGroup, .metadata = metadata});
   const int calls = work_until(server, index, [&](StorageResult& result) {
     auto* loaded = std::get_if<StateLoaded>(&result);
     if (loaded == nullptr) return false;
@@ -297,9 +297,9 @@ TEST_F(IncrementalSnapshotTest, ALaterStateTakesThePlaceOfOneBeingLoaded) {
   server.bootstrap();
   const SnapshotMetadata earlier = server.take_snapshot(1, kValues + 1, kValues);
   const SnapshotMetadata later = server.take_snapshot(1, kValues + 2, kValues);
-  server.storage->add(LoadSnapshotJob{.group = kGroup, .metadata = earlier});
+  server.storage->add(LoadSnapshotJob{.group = kStoredGroup, .metadata = earlier});
   for (int i = 0; i < 3; ++i) EXPECT_TRUE(server.work().empty());
-  const auto results = server.finish(LoadSnapshotJob{.group = kGroup, .metadata = later});
+  const auto results = server.finish(LoadSnapshotJob{.group = kStoredGroup, .metadata = later});
   ASSERT_EQ(results.size(), 1U);
   EXPECT_EQ(std::get<StateLoaded>(results[0]).metadata, later);
 }
@@ -324,7 +324,7 @@ TEST_F(IncrementalSnapshotTest, CheckingAndResumingATransferDelayNoWrite) {
   while (offset < total) {
     const ChunkRead chunk = read_chunk(leader, metadata, offset);
     total = chunk.total;
-    follower.storage->add(ChunkStoreJob{.group = kGroup,
+    follower.storage->add(ChunkStoreJob{.group = kStoredGroup,
                                         .from = NodeId(1),
                                         .metadata = metadata,
                                         .offset = offset,
@@ -382,14 +382,14 @@ TEST(Storage, ATransferThatFindsNoSpaceTakesThatOfTheOlderSnapshot) {
   follower.bootstrap();
   for (const uint64_t index : {6, 9}) {
     wal::Batch install;
-    install.install(kGroup, follower.take_snapshot(2, index));
+    install.install(kStoredGroup, follower.take_snapshot(2, index));
     follower.persist(std::move(install));
   }
   const auto snapshots = [&] { return wal::list_snapshots(*follower.disk).value().size(); };
   EXPECT_EQ(snapshots(), 2U);
   follower.disk->snapshots_full = true;
   const ChunkRead chunk = read_chunk(leader, metadata, 0);
-  const ChunkStoreJob job{.group = kGroup,
+  const ChunkStoreJob job{.group = kStoredGroup,
                           .from = NodeId(1),
                           .metadata = metadata,
                           .offset = 0,
@@ -406,6 +406,22 @@ TEST(Storage, ATransferThatFindsNoSpaceTakesThatOfTheOlderSnapshot) {
   EXPECT_EQ(follower.found->recovered.snapshot.last.index, LogIndex(9));
 }
 
+TEST(Storage, AFullDiskKeepsTheOlderSnapshotIfTheNewerIsDamaged) {
+  Server server(1);
+  server.bootstrap();
+  for (const uint64_t index : {6, 9}) {
+    wal::Batch install;
+    install.install(kStoredGroup, server.take_snapshot(2, index));
+    server.persist(std::move(install));
+  }
+  std::filesystem::resize_file(server.file(wal::snapshot_path(wal::list_snapshots(*server.disk)->back())), 10);
+  server.disk->snapshots_full = true;
+  const SnapshotMetadata next{.last = {.term = Term(2), .index = LogIndex(30)}, .membership = Server::membership()};
+  server.finish(ChunkStoreJob{.group = kStoredGroup, .from = NodeId(2), .metadata = next, .total = 100, .bytes = "x"});
+  EXPECT_TRUE(server.storage->space_gauge().snapshot_out_of_space());
+  EXPECT_EQ(wal::list_snapshots(*server.disk)->size(), 2U);
+}
+
 TEST(Storage, AFullDiskIsReportedAndUrgentWritesUseTheReserve) {
   Server server(1);
   server.bootstrap();
@@ -417,8 +433,8 @@ TEST(Storage, AFullDiskIsReportedAndUrgentWritesUseTheReserve) {
   uint64_t index = 1;
   const auto push = [&] {
     wal::Batch batch;
-    batch.append(kGroup, command(++index, 2, 60'000));
-    server.storage->add(PersistJob{.group = kGroup, .sequence = ++server.sequence, .batch = std::move(batch)});
+    batch.append(kStoredGroup, command(++index, 2, 60'000));
+    server.storage->add(PersistJob{.group = kStoredGroup, .sequence = ++server.sequence, .batch = std::move(batch)});
     return server.work();
   };
   const auto full_in = [](const std::vector<StorageResult>& all) {
@@ -440,7 +456,7 @@ TEST(Storage, AFullDiskIsReportedAndUrgentWritesUseTheReserve) {
   EXPECT_TRUE(server.work().empty()) << "and is told once";
   server.storage->add(UseReservedSpaceJob{.group = GroupId(9)});
   EXPECT_TRUE(server.work().empty()) << "another group's";
-  server.storage->add(UseReservedSpaceJob{.group = kGroup});
+  server.storage->add(UseReservedSpaceJob{.group = kStoredGroup});
   results = server.work();
   ASSERT_EQ(results.size(), 1U);
   EXPECT_EQ(std::get<WritePersisted>(results[0]).sequence, server.sequence);

@@ -11,6 +11,7 @@
 #include "server/data/catch_up_mark.h"
 #include "server/data/formation_files.h"
 #include "server/data/prepared_state.h"
+#include "timeline/store.h"
 #include "wal/blank.h"
 #include "wal/log.h"
 #include "wal/snapshot.h"
@@ -25,23 +26,52 @@ Status make_directory(const std::string& path) {
   return fail(ErrorCode::kIo, "cannot make the directory {}: {}", path, std::generic_category().message(errno));
 }
 
-// Returns whether the directory has neither a snapshot nor a log record.
+bool lacks_manifests(env::Disk& disk) {
+  const auto found = wal::read_manifests(disk);
+  return found && !found->present;
+}
+
+// Returns whether the directory has no log record, and nothing that shows that there was one.
 Result<bool> is_log_blank(env::Disk& disk) {
   const auto snapshots = disk.list(wal::kSnapshotDirectory);
   if (!snapshots && snapshots.error().code != ErrorCode::kNotFound) return std::unexpected(snapshots.error());
   if (snapshots && !snapshots->empty()) return false;
+  // A server writes these two only after it has made its log.
+  if ((disk.open(kOriginFile, {}) || disk.list(timeline::kTimelineDirectory)) && lacks_manifests(disk)) return false;
   return wal::is_log_blank(disk);
 }
 
-// Determines the server's identity, except for the new boot number. It writes nothing.
-Result<Identity> load_or_create_identity(env::Disk& disk, const RequestedIdentity& claim, bool is_log_blank) {
-  const Result<Identity> found = read_identity(disk);
-  if (!found) {
-    if (found.error().code != ErrorCode::kNotFound) return std::unexpected(found.error());
-    return claim.identity;
+// Returns the identity of a directory whose file `identity` is absent or unreadable. The manifest has the ids too.
+Identity guess_identity(env::Disk& disk, const RequestedIdentity& claim) {
+  Identity identity = claim.identity;
+  if (const auto found = wal::read_manifests(disk); found && found->valid) {
+    identity.cluster = found->manifest.owner.cluster;
+    identity.node = found->manifest.owner.node;
   }
-  const bool is_out = found->removed || found->diverged_at.value() != 0;
-  if (!is_log_blank || is_out) {
+  return identity;
+}
+
+// Reads the small files, and returns whether the directory is blank. It writes nothing. An error is a reason for doubt.
+Result<bool> survey_directory(DataDirectory& directory, const RequestedIdentity& claim, const Result<Identity>& stored,
+                              const Result<Origin>& origin) {
+  env::Disk& disk = *directory.disk;
+  if (!origin && origin.error().code != ErrorCode::kMalformed) return std::unexpected(origin.error());
+  if (!stored && stored.error().code != ErrorCode::kNotFound) return std::unexpected(stored.error());
+  if (stored && stored->is_prepared) RETURN_IF_ERROR(disk.open(kOriginFile, {}));
+  ASSIGN_OR_RETURN(directory.generation, read_generation(disk));
+  ASSIGN_OR_RETURN(const bool is_blank, directory.generation.has_data ? Result<bool>(false) : is_log_blank(disk));
+  if (stored || is_blank) return is_blank;
+  // The identity is written anew only if the log confirms the command line's.
+  ASSIGN_OR_RETURN(const wal::ManifestReadResult log, wal::read_manifests(disk));
+  if (log.valid && log.manifest.owner.node == claim.identity.node) return false;
+  return std::unexpected(stored.error());
+}
+
+// Determines the server's identity, except for the new boot number. It writes nothing.
+Result<Identity> choose_identity(env::Disk& disk, const Result<Identity>& found, const RequestedIdentity& claim,
+                                 bool is_log_blank) {
+  if (!found) return is_log_blank ? claim.identity : guess_identity(disk, claim);
+  if (!is_log_blank || found->diverged_at.value() != 0) {
     RETURN_IF_ERROR(check_identity(*found, claim.identity.name, claim.cluster));
     return *found;
   }
@@ -66,8 +96,7 @@ Result<Origin> settle_origin(DataDirectory& directory, const Result<Origin>& ori
   const bool is_as_prepared = replica != directory.opened.replicas.end() && is_unused(replica->second.recovered);
   if (!origin) {
     if (!is_as_prepared) return Origin();
-    return fail(ErrorCode::kMalformed, "{}: make this directory again, or start with an empty one",
-                origin.error().message);
+    return fail(ErrorCode::kMalformed, "{}: move this directory away, and make it again", origin.error().message);
   }
   if (origin->kind != Origin::Kind::kPrepared && origin->kind != Origin::Kind::kContinuing) return *origin;
   if (is_as_prepared && origin->kind == Origin::Kind::kPrepared) return *origin;
@@ -82,6 +111,21 @@ Result<Origin> settle_origin(DataDirectory& directory, const Result<Origin>& ori
   }
   RETURN_IF_ERROR(write_origin(*directory.disk, {}));
   return Origin();
+}
+
+Result<DataDirectory> leave_in_doubt(DataDirectory directory, Doubt doubt) {
+  doubt.is_prepared = directory.identity.is_prepared;
+  directory.doubt = std::move(doubt);
+  ASSIGN_OR_RETURN(directory.lock, directory.disk->lock());
+  return directory;
+}
+
+Result<node::Storage::Opened> open_storage(env::Disk& disk, env::Clock& clock, const node::StorageOptions& options) {
+  auto opened = node::Storage::open(disk, clock, options);
+  if (opened || options.had_log || opened.error().code != ErrorCode::kForeign) return opened;
+  // An earlier start with a different identity created this log. It has no records, so it can be discarded.
+  RETURN_IF_ERROR(wal::Log::discard(disk));
+  return node::Storage::open(disk, clock, options);
 }
 
 }  // namespace
@@ -126,7 +170,9 @@ DirectoryContents DataDirectory::contents() const {
                              .has_state = replica != opened.replicas.end(),
                              .has_lost_data = has_lost_data,
                              .generation = generation,
-                             .origin = origin};
+                             .origin = origin,
+                             .doubt = doubt,
+                             .has_mark_of_removal = identity.removed};
   if (origin.kind != Origin::Kind::kPrepared) return contents;
   contents.revision = replica->second.keyspace->revision().value();
   for (const Member& member : replica->second.recovered.snapshot.membership.members()) {
@@ -136,10 +182,18 @@ DirectoryContents DataDirectory::contents() const {
 }
 
 Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& clock, const RequestedIdentity& claim,
-                                          uint64_t segment_bytes) {
+                                          const DirectoryOptions& options) {
   RETURN_IF_ERROR(check_data_path(path));
-  RETURN_IF_ERROR(make_directory(path));
+  const bool was_in_doubt = options.doubtful_boot != BootNumber();
   DataDirectory directory;
+  // Somebody may be putting a good copy in its place, so nothing is created.
+  if (std::error_code error; was_in_doubt && (std::filesystem::is_empty(path, error) || error)) {
+    directory.identity = claim.identity;
+    directory.identity.boot = options.doubtful_boot;
+    directory.doubt = {.error = fmt::format("{}: {}", path, error ? error.message() : "the directory is empty now")};
+    return directory;
+  }
+  RETURN_IF_ERROR(make_directory(path));
   ASSIGN_OR_RETURN(directory.disk, env::PosixDisk::open_directory(path));
   env::Disk& disk = *directory.disk;
   // Test the lock now, before the log takes it, so that a second process never touches a running server's files.
@@ -153,34 +207,48 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
                 "the restore, recovery or `import prepare` that writes {} has not finished: run it again", path);
   }
   Result<Origin> origin = read_origin(disk);
-  if (!origin && origin.error().code != ErrorCode::kMalformed) return std::unexpected(origin.error());
   if (origin && origin->kind == Origin::Kind::kSuperseded) {
     return fail(ErrorCode::kForeign, "{}", superseded_text(path, origin->cluster));
   }
-  if (origin && origin->kind == Origin::Kind::kDiscarding) {
-    RETURN_IF_ERROR(discard_prepared_state(disk));
+  const Result<Identity> stored = read_identity(disk);
+  if (!stored && stored.error().code == ErrorCode::kVersion) return std::unexpected(stored.error());
+  Result<bool> surveyed = survey_directory(directory, claim, stored, origin);
+  if (was_in_doubt && surveyed.value_or(false) && lacks_manifests(disk))
+    surveyed = fail(ErrorCode::kNotFound, "{}/ has no log", wal::kLogDirectory);
+  if (!surveyed && surveyed.error().code == ErrorCode::kVersion) return std::unexpected(surveyed.error());
+  const bool was_blank = surveyed.value_or(false);
+  ASSIGN_OR_RETURN(directory.identity, choose_identity(disk, stored, claim, was_blank));
+  const BootNumber stored_boot = directory.identity.boot;
+  directory.identity.boot = next_boot(std::max(stored_boot, options.doubtful_boot), clock.wall_milliseconds());
+  if (!surveyed) return leave_in_doubt(std::move(directory), {.error = surveyed.error().message});
+  const bool is_boot_recorded = !was_blank && stored && stored_boot == options.doubtful_boot;
+  if (!is_boot_recorded) RETURN_IF_ERROR(write_identity(disk, directory.identity));
+
+  const bool is_discarding = origin && origin->kind == Origin::Kind::kDiscarding;
+  if (is_discarding) RETURN_IF_ERROR(discard_prepared_state(disk));
+  const node::StorageOptions storage{
+      .owner = {.cluster = directory.identity.cluster, .node = directory.identity.node},
+      .segment_bytes = options.segment_bytes,
+      .write_path = wal::WritePath::kProbe,
+      .had_log = !was_blank,
+      // Another boot number means another directory than the one that was in doubt.
+      .may_give_up_data = is_discarding || (options.may_give_up_data && is_boot_recorded)};
+  auto opened = open_storage(disk, clock, storage);
+  if (!opened) {
+    const ErrorCode code = opened.error().code;
+    const bool may_pass = code == ErrorCode::kUnreadable || code == ErrorCode::kIo || code == ErrorCode::kNotFound;
+    if (was_blank || !may_pass) return std::unexpected(opened.error());
+    if (is_boot_recorded) directory.identity.boot = stored_boot;
+    return leave_in_doubt(std::move(directory),
+                          {.error = opened.error().message, .is_repairable = code == ErrorCode::kUnreadable});
+  }
+  directory.opened = std::move(*opened);
+  if (is_boot_recorded) RETURN_IF_ERROR(write_identity(disk, directory.identity));
+  if (is_discarding) {
     origin = Origin();
     RETURN_IF_ERROR(write_origin(disk, *origin));
   }
-  ASSIGN_OR_RETURN(directory.generation, read_generation(disk));
-  ASSIGN_OR_RETURN(const bool has_nothing, is_log_blank(disk));
-  const bool was_blank = has_nothing && !directory.generation.has_data;
-  ASSIGN_OR_RETURN(directory.identity, load_or_create_identity(disk, claim, was_blank));
-  directory.identity.boot = next_boot(directory.identity.boot, clock.wall_milliseconds());
-  RETURN_IF_ERROR(write_identity(disk, directory.identity));
-
-  const node::StorageOptions options{.owner = {.cluster = directory.identity.cluster, .node = directory.identity.node},
-                                     .segment_bytes = segment_bytes,
-                                     .write_path = wal::WritePath::kProbe};
-  auto opened = node::Storage::open(disk, clock, options);
-  if (!opened && was_blank && opened.error().code == ErrorCode::kForeign) {
-    // An earlier start with a different identity created this log. It has no records, so it can be discarded.
-    RETURN_IF_ERROR(wal::Log::discard(disk));
-    opened = node::Storage::open(disk, clock, options);
-  }
-  if (!opened) return std::unexpected(opened.error());
-  directory.opened = std::move(*opened);
-  ASSIGN_OR_RETURN(directory.origin, settle_origin(directory, origin, clock, options));
+  ASSIGN_OR_RETURN(directory.origin, settle_origin(directory, origin, clock, storage));
   if (directory.origin.kind != Origin::Kind::kPrepared && std::exchange(directory.identity.is_prepared, false)) {
     RETURN_IF_ERROR(write_identity(disk, directory.identity));
   }

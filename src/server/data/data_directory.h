@@ -18,7 +18,7 @@
 // leader has re-admitted it under a new incarnation.
 //
 // A log does not count as blank if its records are unreadable, or if the file `generation` shows that it once had one.
-// See `has_lost_data`.
+// The directory is then in doubt, and only its boot number is written (docs/internals/safety.md, rule 15).
 #pragma once
 
 #include <memory>
@@ -48,6 +48,9 @@ struct DataDirectory {
   // True if the directory once held data that is now lost. Such a server must never take part in creating a cluster.
   bool has_lost_data = false;
   bool has_caught_up = false;  // see catch_up_mark.h
+  // If this is set, `opened` is empty, and `lock` keeps other processes out instead of the log.
+  std::optional<Doubt> doubt;
+  std::unique_ptr<env::DirectoryLock> lock;
 
   [[nodiscard]] DirectoryContents contents() const;
 };
@@ -64,10 +67,17 @@ inline constexpr std::string_view kRestoringFile = "restoring";
 // Says why a server whose origin is kSuperseded must not run, and what to do.
 [[nodiscard]] std::string superseded_text(const std::string& path, ClusterId cluster);
 
+struct DirectoryOptions {
+  uint64_t segment_bytes = wal::kSegmentBytesDefault;  // of a new log
+  // The boot number under which this process has been waiting for the directory. While the doubt lasts, none is drawn.
+  BootNumber doubtful_boot;
+  bool may_give_up_data = false;  // see node::StorageOptions
+};
+
 // Creates the directory if it is missing. Fails with kLocked if another server uses it, with the errors of
 // check_data_path() and check_identity(), or with kForeign, kMalformed, kVersion, kIo or kNoSpace.
 [[nodiscard]] Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& clock,
                                                         const RequestedIdentity& claim,
-                                                        uint64_t segment_bytes = wal::kSegmentBytesDefault);
+                                                        const DirectoryOptions& options = {});
 
 }  // namespace conclave::server

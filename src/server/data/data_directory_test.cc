@@ -26,8 +26,11 @@ class DataDirectoryTest : public testing::Test {
     added.cluster = added.identity.cluster;
     return added;
   }
-  Result<DataDirectory> open(const RequestedIdentity& claim) {
-    return open_data_directory(path_, clock_, claim, wal::kSegmentBytesSmall);
+  Result<DataDirectory> open(const RequestedIdentity& claim, BootNumber given_up_in = {}) {
+    return open_data_directory(path_, clock_, claim,
+                               {.segment_bytes = wal::kSegmentBytesSmall,
+                                .doubtful_boot = given_up_in,
+                                .may_give_up_data = given_up_in != BootNumber()});
   }
   // Writes the first record of a new cluster.
   void record(DataDirectory& data) {
@@ -136,11 +139,15 @@ TEST_F(DataDirectoryTest, LostDataDoesNotCountAsEmpty) {
   }
   std::filesystem::remove(path("wal/manifest-a"));
   std::filesystem::remove(path("wal/manifest-b"));
-  // The loss is reported at every start until a new record is written.
+  EXPECT_TRUE(open(claim("n1", 8))->doubt.value().error.contains("wal/manifest-a is missing"));
+  EXPECT_TRUE(open(claim("n1", 8), BootNumber(5))->doubt) << "the evidence was for another directory";
+  const BootNumber doubtful_boot = open(claim("n1", 8))->identity.boot;
+  // Once the log is given up, the loss is reported at every start until a new record is written.
   for (int start = 0; start < 3; ++start) {
-    const auto data = open(claim("n1", 8));
+    const auto data = open(claim("n1", 8), start == 0 ? doubtful_boot : BootNumber());
     ASSERT_TRUE(data) << data.error().message;
     EXPECT_TRUE(data->has_lost_data) << start;
+    EXPECT_GT(read_identity(*data->disk)->boot, doubtful_boot);
     EXPECT_EQ(data->opened.data_discarded, start == 0);
     EXPECT_EQ(data->identity.cluster, ClusterId(7)) << "it is re-admitted as who it was";
   }

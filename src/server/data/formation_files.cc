@@ -35,7 +35,6 @@ std::optional<GenerationRecord> decode_generation(std::string_view text) {
   return std::nullopt;
 }
 
-constexpr std::string_view kOriginFile = "origin";
 // In the order of Origin::Kind.
 constexpr std::array<std::string_view, 6> kOriginKinds = {"none",     "founded-alone", "superseded",
                                                           "prepared", "continuing",    "discarding"};

@@ -8,6 +8,8 @@
 
 namespace conclave::server {
 
+inline constexpr std::string_view kOriginFile = "origin";
+
 // A missing or damaged file yields an unknown generation. Fails with kIo.
 [[nodiscard]] Result<GenerationRecord> read_generation(env::Disk& disk);
 [[nodiscard]] Status write_generation(env::Disk& disk, const GenerationRecord& record);

@@ -150,20 +150,14 @@ Status check_identity(const Identity& identity, const std::string& name, std::op
   }
   if (cluster && identity.cluster != *cluster) {
     return fail(ErrorCode::kForeign,
-                "the directory belongs to cluster {:016x}, not to {:016x}. To join that cluster, start with an empty "
-                "directory; if the directory is right, as after a restore, leave out --cluster",
+                "the directory belongs to cluster {:016x}, not to {:016x}. To join that cluster, move the directory "
+                "away; if the directory is right, as after a restore, leave out --cluster",
                 identity.cluster.value(), cluster->value());
-  }
-  if (identity.removed) {
-    return fail(ErrorCode::kForeign,
-                "this server was removed from the cluster {:016x}; to add it again, run `conclave member add`, and "
-                "start it with an empty directory",
-                identity.cluster.value());
   }
   if (identity.diverged_at.value() != 0) {
     return fail(ErrorCode::kUnreadable,
                 "this server's state differed from that of a majority after entry {}, so its data cannot be trusted; "
-                "start it with an empty directory to copy the state from the others",
+                "while the others have a quorum, move its directory away and start it again to copy their state",
                 identity.diverged_at);
   }
   return {};

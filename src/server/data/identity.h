@@ -24,7 +24,7 @@ struct Identity {
   // Distinguishes this run's messages from those of earlier runs, so it must never repeat. It is at least the wall
   // clock in milliseconds, which keeps it growing even if the directory is lost or restored.
   BootNumber boot;
-  // True if the server was removed from the cluster. The directory can never be used again.
+  // The server has stopped because it was removed. This blocks no start, because 0.4 could be wrong about it.
   bool removed = false;
   // The entry after which this server's state differed from the majority's, or zero. A local snapshot may contain the
   // wrong state, so the whole directory is untrusted.

@@ -39,16 +39,13 @@ TEST_F(IdentityTest, AnotherServersOrClustersIsRefused) {
   EXPECT_EQ(check_identity(identity, "n1", ClusterId(8)).error().code, ErrorCode::kForeign);
 }
 
-TEST_F(IdentityTest, ARemovedServerCannotRestart) {
+TEST_F(IdentityTest, TheMarkOfRemovalIsKeptButBlocksNoStart) {
   Identity identity = expected("n1");
   identity.removed = true;
   ASSERT_TRUE(write_identity(*disk_, identity));
   const Identity found = read_identity(*disk_).value();
   EXPECT_TRUE(found.removed);
-  const auto refused = check_identity(found, "n1", std::nullopt);
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::kForeign);
-  EXPECT_NE(refused.error().message.find("was removed from the cluster"), std::string::npos);
+  EXPECT_TRUE(check_identity(found, "n1", std::nullopt));
 }
 
 TEST_F(IdentityTest, ADivergedServerCannotRestart) {

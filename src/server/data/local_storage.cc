@@ -22,10 +22,12 @@ void log_recovery(const node::Storage::Opened& opened) {
     log_warning("log_finding", fmt::format("{}", finding.what),
                 {{"segment", fmt::to_string(finding.sequence)},
                  {"slot", fmt::to_string(finding.slot)},
+                 {"file", finding.slot == 0 ? "" : wal::segment_path(finding.slot)},
                  {"sectors", fmt::format("{}-{}", finding.from_sector, finding.to_sector)}});
   }
   if (opened.data_discarded) {
-    log_error("data_discarded", "the data is unusable; starting empty and requesting re-admission",
+    log_error("data_discarded",
+              "the data is unusable, and the cluster works without it; starting empty and requesting re-admission",
               {{"reason", opened.discard_reason}});
   }
 }
@@ -45,14 +47,15 @@ LocalStorage::LocalStorage(DataDirectory data, net::Loop& loop, OnResult on_resu
 }
 
 void LocalStorage::reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim,
-                          uint64_t segment_bytes, std::function<void(DirectoryContents)> done) {
+                          const DirectoryOptions& options, std::function<void(DirectoryContents)> done) {
   recovered_.reset();
+  lock_.reset();
   const std::shared_ptr<StorageThreads> old_threads = std::move(threads_);
   const auto data = std::make_shared<DataDirectory>();
   run_file_work(
-      [old_threads, data, path, &clock, claim, segment_bytes] {
-        old_threads->close();
-        Result<DataDirectory> opened = open_data_directory(path, clock, claim, segment_bytes);
+      [old_threads, data, path, &clock, claim, options] {
+        if (old_threads != nullptr) old_threads->close();
+        Result<DataDirectory> opened = open_data_directory(path, clock, claim, options);
         if (!opened)
           exit_after_failure("directory_not_reopened", "cannot open the data directory again; exiting", opened.error());
         *data = std::move(*opened);
@@ -70,6 +73,8 @@ void LocalStorage::take(DataDirectory data) {
   disk_ = std::move(data.disk);
   disk_full_ = false;
   has_caught_up_ = data.has_caught_up;
+  lock_ = std::move(data.lock);
+  if (data.doubt) return;
   threads_ = std::make_shared<StorageThreads>(
       std::move(data.opened.storage), loop_,
       [this](std::vector<node::StorageResult> results) { deliver(std::move(results)); });
@@ -97,7 +102,7 @@ void LocalStorage::deliver(std::vector<node::StorageResult> results) {
 }
 
 void LocalStorage::submit() {
-  if (std::ranges::none_of(file_work_, &FileWork::holds_log)) threads_->submit();
+  if (threads_ != nullptr && std::ranges::none_of(file_work_, &FileWork::holds_log)) threads_->submit();
 }
 
 void LocalStorage::run_file_work(std::function<void()> work, std::function<void()> done, bool holds_log) {
@@ -122,9 +127,9 @@ void LocalStorage::save_identity(std::string_view failure) {
   });
 }
 
-void LocalStorage::mark_removed() {
-  identity_.removed = true;
-  save_identity("cannot record that this server was removed");
+void LocalStorage::mark_removed(bool is_removed) {
+  if (std::exchange(identity_.removed, is_removed) != is_removed)
+    save_identity("cannot record whether this server was removed");
 }
 
 void LocalStorage::mark_diverged(LogIndex index) {

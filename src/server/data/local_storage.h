@@ -25,8 +25,8 @@ class LocalStorage {
 
   // Closes the directory and opens it again, once the small files are written. There may be no job or other write until
   // `done` is called. The process ends if it fails.
-  void reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim, uint64_t segment_bytes,
-              std::function<void(DirectoryContents)> done);
+  void reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim,
+              const DirectoryOptions& options, std::function<void(DirectoryContents)> done);
   // It is valid until reopen(), and is not for use on the loop's thread.
   [[nodiscard]] env::Disk& disk() { return *disk_; }
 
@@ -40,7 +40,7 @@ class LocalStorage {
   [[nodiscard]] const Identity& identity() const { return identity_; }
   // The next four write a small file in the background. It is durable before any later one, and before any later job.
   // A failure of the first two is only logged.
-  void mark_removed();
+  void mark_removed(bool is_removed);
   void mark_diverged(LogIndex index);
   // A server that could forget these might join the wrong history, so a failure ends the process.
   void save_generation(const GenerationRecord& record);
@@ -74,6 +74,7 @@ class LocalStorage {
   const OnResult on_result_;
   Identity identity_;
   std::unique_ptr<env::Disk> disk_;
+  std::unique_ptr<env::DirectoryLock> lock_;  // held while the directory is in doubt
   std::optional<node::RecoveredReplica> recovered_;
   bool disk_full_ = false;
   bool has_caught_up_ = false;
@@ -81,7 +82,7 @@ class LocalStorage {
   SlowWriteMonitor slow_writes_;
   std::deque<FileWork> file_work_;  // what file_thread_ has not finished yet
   // These are declared last, so that the threads stop before the disk is closed.
-  std::shared_ptr<StorageThreads> threads_;  // null while the directory is being opened again
+  std::shared_ptr<StorageThreads> threads_;  // null while the directory is in doubt or being opened again
   BackgroundThread file_thread_{loop_};
 };
 

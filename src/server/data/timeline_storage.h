@@ -6,6 +6,7 @@
 
 #include "api/timeline/timeline.h"
 #include "env/disk.h"
+#include "node/replica.h"
 #include "server/background_thread.h"
 
 namespace conclave::server {
@@ -13,15 +14,20 @@ namespace conclave::server {
 class TimelineStorage {
  public:
   // Sets the disk and the thread in `options`, and starts the timeline. That and the disk must outlive this object. If
-  // the timeline is switched off, this deletes its files.
-  TimelineStorage(const std::string& data_path, env::Disk& disk, net::Loop& loop, api::Timeline& timeline,
-                  api::TimelineOptions options);
+  // the timeline is switched off, this deletes its files. If its manifest cannot be read, it starts once that succeeds.
+  TimelineStorage(const std::string& data_path, env::Disk& disk, net::Loop& loop, const node::Replica& replica,
+                  api::Timeline& timeline, api::TimelineOptions options);
 
   // Writes the last records, once the loop has ended.
   void close();
 
  private:
+  void start_when_readable();
+
+  net::Loop& loop_;
+  const node::Replica& replica_;
   api::Timeline& timeline_;
+  api::TimelineOptions options_;
   std::optional<BackgroundThread> thread_;
 };
 

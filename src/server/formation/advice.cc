@@ -11,18 +11,20 @@ Advice advice_for(StartupWait wait, std::string_view server_name) {
     case StartupWait::kInit:
       return {"not_begun", "waits_for_init",
               "the cluster is not initialized: the servers are waiting for `conclave init`",
-              "Start every server that --join names, then run `conclave init` once."};
+              "If this cluster has run before, mount the servers' data volumes and restart them. For a new cluster, "
+              "start every server that --join names, then run `conclave init` once."};
     case StartupWait::kAddition:
       return {"not_added", "waits_to_join", fmt::format("{} is waiting for a leader to contact it", server_name),
-              fmt::format("If you have not yet, add it with its peer address: `conclave member add {}=HOST:PORT`.",
+              fmt::format("If it has run before, check that its volume is mounted. Otherwise, if you have not yet, add "
+                          "it with its peer address: `conclave member add {}=HOST:PORT`.",
                           server_name)};
     case StartupWait::kReadmission:
       return {
           "data_lost", "waits_for_readmission",
           fmt::format("{} lost its data and is waiting to be re-admitted", server_name),
-          "The leader re-admits it automatically; with TLS, its --join must name the other members. If it is the only "
-          "member, or most have lost their data, stop all servers and see what is left: `conclave recover plan "
-          "DIRECTORIES`. If nothing is, restore a backup."};
+          "A leader re-admits it automatically; its --join should name the other members. While there is no leader, "
+          "check that its volume is mounted. If it is the only member, or most have lost their data, stop all servers "
+          "and see what is left: `conclave recover plan DIRECTORIES`. If nothing is, restore a backup."};
     case StartupWait::kPreparedMajority:
       return {"restore_incomplete", "waits_for_restored_servers",
               fmt::format("{} was restored, and is waiting for a majority of the restored servers", server_name),
@@ -74,6 +76,13 @@ Advice advice_for(StartupWait wait, std::string_view server_name) {
       return {"other_cluster_flag", "other_cluster_flag",
               fmt::format("a running cluster counts {} as a member, but its --cluster names another one", server_name),
               "Start it without --cluster. The leader then re-admits it."};
+    case StartupWait::kReadableData:
+      return {"data_unreadable", "data_unreadable", fmt::format("{} cannot read its data", server_name),
+              "Check its disk, and that any copy is complete. Delete nothing: it reads again until it succeeds, and "
+              "replaces a damaged log if the others work without it. If they have a quorum and it still waits after a "
+              "minute, check that it is a member, and that its --join names them. Then move its directory away and "
+              "restart it. If no majority can read its data for good, stop all servers and see what is left: `conclave "
+              "recover plan DIRECTORIES`."};
     case StartupWait::kNothing:
       break;
   }

@@ -21,6 +21,7 @@ enum class StartupWait : uint8_t {
   kOtherClusterFlag,  // A cluster with a leader counts the empty server as a member, but --cluster names another.
   kOldClusterStop,    // A cluster with a leader counts the restored server as a member, so it must not begin.
   kMembership,        // The empty server's --join leads to a cluster with a leader, which has no such member.
+  kReadableData,      // The server cannot read all of its directory.
 };
 
 struct Advice {

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/assert.h"
+#include "base/node_id.h"
 
 namespace conclave::server {
 namespace {
@@ -17,6 +18,9 @@ constexpr Duration kRefusalLifetime = std::chrono::seconds(12);
 // How often peers learn of changes. A server that waits looks more often, since others are waiting for it too.
 constexpr Duration kPollInterval = std::chrono::milliseconds(500);
 constexpr Duration kWaitingPollInterval = std::chrono::milliseconds(50);
+constexpr Duration kReadAgainInterval = std::chrono::seconds(1);
+// Older evidence is not used, since the cluster may have lost a server meanwhile.
+constexpr Duration kRepairEvidenceLifetime = std::chrono::seconds(2);
 
 }  // namespace
 
@@ -34,7 +38,7 @@ Formation::Formation(Options options, DirectoryContents directory, FormationHost
 void Formation::take_directory(DirectoryContents directory) {
   directory_ = std::move(directory);
   has_lost_data_ = has_lost_data_ || directory_.has_lost_data;
-  const bool has_history = directory_.has_state && directory_.origin.kind != Origin::Kind::kPrepared;
+  const bool has_history = directory_.doubt || (directory_.has_state && !is_prepared());
   const GenerationRecord record{.number = has_history ? directory_.generation.number : 0,
                                 .has_data = directory_.generation.has_data};
   if (generation_) return generation_->replace_record(record);
@@ -58,11 +62,13 @@ void Formation::on_reopened(Instant now, DirectoryContents directory) {
   if (purpose == FormationHost::Event::kAdopted) {
     adopted_at_ = now;
     refused_claim_.reset();
+    leader_contact_.reset();
     presences_.clear();
     sent_presences_.clear();
     generation_.reset();
   }
   take_directory(std::move(directory));
+  if (doubt()) return start(now);
   host_.report(purpose, NodeId());
   // If the disk has lost the state meanwhile, the server waits to be readmitted.
   if (purpose == FormationHost::Event::kGenerationBegun && directory_.has_state) start_replica();
@@ -70,7 +76,7 @@ void Formation::on_reopened(Instant now, DirectoryContents directory) {
 }
 
 BootstrapState Formation::bootstrap_state() const {
-  if (has_lost_data_ || was_added() || agreement_) return BootstrapState::kElectionSeen;
+  if (has_lost_data_ || was_added() || agreement_ || doubt()) return BootstrapState::kElectionSeen;
   if (!has_replica_) return BootstrapState::kEmpty;
   return host_.replica().has_seen_election ? BootstrapState::kElectionSeen : BootstrapState::kInitialized;
 }
@@ -81,7 +87,9 @@ void Formation::start(Instant now) {
   ASSERT(directory_.origin.kind != Origin::Kind::kSuperseded);
   has_started_ = true;
   next_poll_at_ = now;
-  if (is_prepared()) {
+  if (doubt()) {
+    read_again_at_ = now + kReadAgainInterval;
+  } else if (is_prepared()) {
     agreement_.emplace(RestoreAgreement::Options{.self = directory_.node,
                                                  .voters = directory_.voters,
                                                  .revision = directory_.revision,
@@ -104,7 +112,12 @@ void Formation::tick(Instant now) {
   if (now < std::min(next_poll_at_, founds_alone_at_)) return;
   const bool was_listening = is_listening();
   if (agreement_ && !is_reopening()) advance_prepared(now);
-  if (!agreement_ && !has_replica_ && !is_founding_ && !is_reopening()) advance_empty(now);
+  if (doubt()) {
+    advance_doubtful(now);
+  } else if (!agreement_ && !has_replica_ && !is_founding_ && !is_reopening()) {
+    advance_empty(now);
+  }
+  if (has_replica_ && !is_removed_) check_removal(now);
   if (has_replica_ && directory_.origin.kind == Origin::Kind::kFoundedAlone &&
       host_.replica().membership.members().size() > 1) {
     // The operator has added a member, and so has chosen this cluster.
@@ -119,7 +132,7 @@ void Formation::tick(Instant now) {
 
 bool Formation::will_listen() const {
   if (is_prepared()) return options_.listen_time > Duration::zero();
-  return !directory_.has_state && !options_.has_join && !awaits_leader();
+  return !doubt() && !directory_.has_state && !options_.has_join && !awaits_leader();
 }
 
 bool Formation::is_listening() const {
@@ -129,6 +142,41 @@ bool Formation::is_listening() const {
 
 Instant Formation::next_deadline() const {
   return std::min({bootstrap_.next_deadline(), next_poll_at_, founds_alone_at_});
+}
+
+// ---- A directory in doubt ----
+
+bool Formation::may_be_repaired_by(NodeId peer) const {
+  // Here an unknown generation must not pass for the peer's.
+  if (doubt())
+    return doubt()->is_repairable &&
+           (doubt()->is_prepared || generation_->number_of(peer) == generation_->record().number);
+  return has_started_ && !has_replica_ && !is_founding_ && !agreement_ && !is_reopening() && !leader_contact_;
+}
+
+void Formation::on_repair_evidence(Instant now, NodeId leader) {
+  ASSERT(may_be_repaired_by(leader));
+  if (!doubt()) return on_leader_contact(now, leader);
+  repair_evidence_at_ = now;
+}
+
+void Formation::advance_doubtful(Instant now) {
+  if (reading_since_ != kNever) return;
+  const Instant evidence_at = std::exchange(repair_evidence_at_, kNever);
+  const bool may_give_up_data =
+      doubt()->is_repairable && evidence_at != kNever && now - evidence_at < kRepairEvidenceLifetime;
+  if (!may_give_up_data && now < read_again_at_) return;
+  reading_since_ = now;
+  host_.read_again(may_give_up_data);
+}
+
+void Formation::on_read_again(Instant now, DirectoryContents directory) {
+  // A large directory on a sick disk is read for at most half of the time.
+  read_again_at_ = now + std::max(kReadAgainInterval, now - std::exchange(reading_since_, kNever));
+  if (directory.cluster != directory_.cluster || directory.generation != directory_.generation)
+    repair_evidence_at_ = kNever;
+  take_directory(std::move(directory));
+  if (!doubt()) start(now);
 }
 
 // ---- A prepared directory ----
@@ -169,7 +217,12 @@ bool Formation::begin_generation_if_agreed(Instant now) {
 // ---- An empty directory ----
 
 void Formation::advance_empty(Instant now) {
-  if (leader_contact_) {
+  // A leader may call a new member by the id of one that has moved away from its address, while it greets it by its
+  // own.
+  const bool is_greeted_by_other_id = is_claimed_by_running_cluster(now) &&
+                                      refused_claim_->cluster == directory_.cluster && adopted_at_ == kNever &&
+                                      !directory_.has_lost_data;
+  if (leader_contact_ && !is_greeted_by_other_id) {
     if (now >= leader_contact_->join_at) join(*leader_contact_);
     return;
   }
@@ -197,8 +250,8 @@ void Formation::init(Instant now, Instant deadline, std::function<void(const Boo
                      "cluster has a leader, it re-admits this server. If it is obsolete, stop its servers first",
                      refused_claim_->cluster.value())});
   }
-  if (waits_for(now) == StartupWait::kMembership) {
-    const Advice advice = advice_for(StartupWait::kMembership, options_.name);
+  if (const StartupWait wait = waits_for(now); wait == StartupWait::kMembership || wait == StartupWait::kReadableData) {
+    const Advice advice = advice_for(wait, options_.name);
     return done({.error = fmt::format("{}. {}", advice.problem, advice.remedy)});
   }
   bootstrap_.init(now, deadline, std::move(done));
@@ -224,10 +277,13 @@ void Formation::on_first_entry_written() {
 
 // Either the server was just added, or it has lost its disk.
 void Formation::on_leader_contact(Instant now, NodeId leader) {
-  if (!has_started_ || has_replica_ || is_founding_ || agreement_ || is_reopening() || leader_contact_) return;
   leader_contact_ = {.leader = leader,
                      .generation = generation_->number_of(leader),
                      .join_at = awaits_leader() ? now : now + kJoinDelay};
+  // The leader takes this server for one of another name, so a greeting with its own id may follow.
+  const auto presence = presences_.find(leader);
+  const NodeId name = presence == presences_.end() ? NodeId() : presence->second.receiver_name;
+  if (name.is_set() && name != options_.id_by_name) leader_contact_->join_at = now + kClaimLifetime;
   next_poll_at_ = now;
 }
 
@@ -247,7 +303,14 @@ void Formation::join(const LeaderContact& contact) {
 void Formation::start_replica() {
   host_.start_replica();
   has_replica_ = true;
+  if (directory_.has_mark_of_removal) removal_.note_earlier_removal();
   generation_->poll();
+}
+
+void Formation::check_removal(Instant now) {
+  const ReplicaFacts replica = host_.replica();
+  is_removed_ = removal_.is_removed(now, directory_.node, replica.leader, replica.membership);
+  if (is_removed_) host_.stop_removed();
 }
 
 // ---- Peers ----
@@ -259,7 +322,8 @@ Presence Formation::presence_for(NodeId peer) {
   // Before its first election a cluster has given nothing away, and its init may be repeated with another list.
   const ReplicaFacts replica = host_.replica();
   if (replica.has_seen_election && replica.membership.contains(peer)) {
-    presence.relation = replica.has_leader ? Relation::kMemberWithLeader : Relation::kMember;
+    presence.relation = replica.leader.is_set() ? Relation::kMemberWithLeader : Relation::kMember;
+    if (const std::string name = host_.name_of(peer); !name.empty()) presence.receiver_name = node_id_of(name);
   }
   return presence;
 }
@@ -271,6 +335,7 @@ std::string Formation::greeting(NodeId peer) {
 }
 
 void Formation::on_link_up(NodeId peer) {
+  removal_.on_accepted(peer);
   generation_->on_link_up(peer);
   const Presence presence = presence_for(peer);
   sent_presences_[peer] = presence;
@@ -301,6 +366,7 @@ void Formation::on_incoming_link(NodeId peer, bool announces_generation) {
 }
 
 void Formation::on_link_broken(NodeId peer) {
+  removal_.on_link_broken(peer);
   presences_.erase(peer);
   if (agreement_) agreement_->on_peer_lost(peer);
 }
@@ -321,6 +387,7 @@ bool Formation::on_frame(Instant now, NodeId from, ByteView frame) {
     bootstrap_.on_frame(from, frame);
     return false;
   }
+  removal_.on_frame(now, from);
   return !generation_->is_other_generation(from);
 }
 
@@ -332,17 +399,27 @@ void Formation::on_presence(Instant now, NodeId from, const Presence& presence) 
   if (agreement_->own().offer != held || agreement_->agreed()) next_poll_at_ = now;
 }
 
+// A member keeps its id when it moves. So an empty server may have the id of an earlier address, which only its name
+// reveals, or one just above that of its address, if a member has taken that one away (api/cluster/cluster.cc).
+bool Formation::is_addressed_to_self(NodeId id, const Presence& presence) const {
+  if (id == options_.id_by_name || id == options_.id_by_address) return true;
+  if (directory_.has_state || has_replica_) return false;
+  return presence.receiver_name == options_.id_by_name || id.value() - options_.id_by_address.value() <= kMembersMax;
+}
+
 void Formation::on_refused_greeting(Instant now, ClusterId cluster, NodeId addressed_as, ByteView frame) {
   const std::optional<Presence> presence = decode_presence(frame);
   if (!presence || presence->relation == Relation::kStranger || cluster.value() == 0) return;
   // With any other id, the sender merely has a wrong address for one of its members.
-  if (addressed_as != options_.id_by_name && addressed_as != options_.id_by_address) return;
-  // The link was refused only because this server does not know the sender yet.
-  if (cluster == directory_.cluster && addressed_as == directory_.node && !is_prepared()) return;
+  if (!is_addressed_to_self(addressed_as, *presence)) return;
+  // The link was refused only because this server does not know the sender yet. An empty server has no ids to adopt
+  // then, but learns that its cluster exists.
+  const bool has_right_ids = cluster == directory_.cluster && addressed_as == directory_.node && !is_prepared();
+  if (has_right_ids && has_replica_) return;
   on_claim({.cluster = cluster,
             .addressed_as = addressed_as,
             .generation = presence->generation,
-            .has_leader = presence->relation == Relation::kMemberWithLeader,
+            .has_leader = presence->relation == Relation::kMemberWithLeader && !has_right_ids,
             .heard_at = now});
 }
 
@@ -354,6 +431,7 @@ void Formation::on_refused_as_member(Instant now, ClusterId cluster) {
 }
 
 void Formation::on_claim(const Claim& claim) {
+  if (doubt()) return;
   if (is_prepared() && claim.has_leader) {
     silence_needed_ = kClaimLifetime;
     was_claimed_while_prepared_ = true;
@@ -390,6 +468,7 @@ bool Formation::is_claimed_by_other_history(Instant now) const {
 // ---- Advice ----
 
 StartupWait Formation::waits_for(Instant now) const {
+  if (doubt()) return StartupWait::kReadableData;
   if (reopening_for_ == FormationHost::Event::kGenerationBegun) return StartupWait::kNothing;
   const bool is_wanted_by_other_generation = std::ranges::any_of(presences_, [this](const auto& peer) {
     return peer.second.relation == Relation::kMemberWithLeader && generation_->is_other_generation(peer.first);
@@ -398,7 +477,7 @@ StartupWait Formation::waits_for(Instant now) const {
     const bool is_wanted_elsewhere = is_wanted_by_other_generation || is_claimed_by_other_history(now);
     if (!is_wanted_elsewhere) return StartupWait::kNothing;
     // Unlike an empty one that was founded by accident, this cluster may be the one that the operator wants.
-    return host_.replica().has_leader ? StartupWait::kSecondCluster : StartupWait::kEmptyDirectory;
+    return host_.replica().leader.is_set() ? StartupWait::kSecondCluster : StartupWait::kEmptyDirectory;
   }
   if (agreement_ && was_claimed_while_prepared_ && silence_needed_ > Duration::zero()) {
     return StartupWait::kOldClusterStop;

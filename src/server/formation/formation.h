@@ -1,6 +1,6 @@
-// Formation decides which cluster a data directory belongs to, and when its replica starts. It keeps rules 7 to 9 of
-// docs/internals/safety.md. A history is named by a cluster id and a generation. Links refuse another cluster id, and
-// on_frame() keeps the frames of another generation from the replica.
+// Formation decides which cluster a data directory belongs to, and when its replica starts. It keeps rules 7 to 9 and
+// 15 of docs/internals/safety.md. A history is named by a cluster id and a generation. Links refuse another cluster id,
+// and on_frame() keeps the frames of another generation from the replica.
 //
 //   the directory    the server
 //   has data         starts its replica at once.
@@ -13,6 +13,8 @@
 //                    a cluster only if none has claimed it: alone after listening for kListenTime, or with its peers on
 //                    `conclave init` (bootstrap.h).
 //   lost its data    waits to be readmitted, and never founds a cluster.
+//   is in doubt      reads it again and again. It gives the data up only once its cluster has stored an entry without
+//   it.
 //
 // The class does no IO and reads no clock. The server and the simulator each give it a FormationHost, and there is one
 // instance per process. tests/model/formation.pml is a model of the rules that keep histories apart.
@@ -33,12 +35,21 @@
 #include "server/formation/generation.h"
 #include "server/formation/origin.h"
 #include "server/formation/presence.h"
+#include "server/formation/removal.h"
 #include "server/formation/restore_agreement.h"
 
 namespace conclave::server {
 
 // A cluster dials a missing member at least once a second (net/peer/peer_sender.cc), so it is heard within this time.
 inline constexpr Duration kListenTime = std::chrono::milliseconds(1250);
+
+// Why a directory could not be opened. Its log and snapshots are as they were.
+struct Doubt {
+  std::string error;  // names the file
+  // The server knows which cluster it belongs to, and that cluster's data could replace what it cannot read.
+  bool is_repairable = false;
+  bool is_prepared = false;  // It has no generation yet, and yields to any that has a leader.
+};
 
 // What a data directory holds once it is open.
 struct DirectoryContents {
@@ -51,11 +62,14 @@ struct DirectoryContents {
   // These two are set only for a prepared directory.
   int64_t revision = 0;
   std::vector<NodeId> voters;
+  // If this is set, only the ids and the generation are, and those may be guesses unless it is repairable.
+  std::optional<Doubt> doubt;
+  bool has_mark_of_removal = false;
 };
 
 struct ReplicaFacts {
   bool has_seen_election = false;
-  bool has_leader = false;
+  NodeId leader;                 // zero if none is known
   const Membership& membership;  // the newest configuration
 };
 
@@ -66,6 +80,8 @@ class FormationHost {
   virtual void send(NodeId to, std::string frame) = 0;
   [[nodiscard]] virtual std::vector<NodeId> peers() = 0;
   [[nodiscard]] virtual Bootstrap::LinkProblem link_problem(NodeId peer) = 0;
+  // Returns the name that a member has in the replica's state, or nothing.
+  [[nodiscard]] virtual std::string name_of(NodeId member) = 0;
   [[nodiscard]] virtual uint64_t random() = 0;
   [[nodiscard]] virtual int64_t wall_microseconds() = 0;
 
@@ -77,6 +93,8 @@ class FormationHost {
   // Opens the directory again, which finishes what its origin records. A blank directory takes the given ids, and so do
   // the links. It later calls Formation::on_reopened(), and is never used once the replica runs.
   virtual void reopen(ClusterId cluster, NodeId node) = 0;
+  // Opens a directory that is in doubt as a start would, and later calls Formation::on_read_again().
+  virtual void read_again(bool may_give_up_data) = 0;
   // Persists the first entry of a new cluster, and later calls Formation::on_first_entry_written().
   virtual void write_first_entry() = 0;
 
@@ -86,6 +104,8 @@ class FormationHost {
   [[nodiscard]] virtual ReplicaFacts replica() = 0;
   // Ends the process at once. `cluster` is the one that this server really belongs to.
   virtual void stop_superseded(ClusterId cluster) = 0;
+  // Shuts the server down. It is called at most once.
+  virtual void stop_removed() = 0;
 
   enum class Event : uint8_t {
     kJoined,           // An added server has heard from the leader.
@@ -121,6 +141,7 @@ class Formation {
   [[nodiscard]] Instant next_deadline() const;
   void on_first_entry_written();
   void on_reopened(Instant now, DirectoryContents directory);
+  void on_read_again(Instant now, DirectoryContents directory);
   // Runs `conclave init`; see Bootstrap::init().
   void init(Instant now, Instant deadline, std::function<void(const Bootstrap::Outcome&)> done);
 
@@ -136,10 +157,17 @@ class Formation {
   void on_refused_as_member(Instant now, ClusterId cluster);
   // The same, but it has no such member.
   void on_refused_as_stranger(Instant now) { refused_as_stranger_at_ = now; }
+  // A server of this one's cluster refused its link, because it does not know its id.
+  void on_refused_as_unknown(Instant now, NodeId peer, RemovalVerdict::Refuser refuser) {
+    removal_.on_refused_as_unknown(now, peer, refuser);
+  }
   // Returns true if the frame is for the rest of the server, which it is only if the sender shares this one's history.
   [[nodiscard]] bool on_frame(Instant now, NodeId from, ByteView frame);
-  // A frame that only a leader sends has passed on_frame(), and there is no replica for it.
-  void on_leader_contact(Instant now, NodeId leader);
+  // Returns whether the server has no usable data, and this peer's frames may serve as node::RepairEvidence.
+  [[nodiscard]] bool may_be_repaired_by(NodeId peer) const;
+  // That peer leads, and has just committed an entry without this server.
+  void on_repair_evidence(Instant now, NodeId leader);
+  [[nodiscard]] const std::optional<Doubt>& doubt() const { return directory_.doubt; }
 
   // Returns whether start() will begin by listening.
   [[nodiscard]] bool will_listen() const;
@@ -180,11 +208,15 @@ class Formation {
   [[nodiscard]] bool is_claimed_by_running_cluster(Instant now) const;
   [[nodiscard]] bool is_claimed_by_other_history(Instant now) const;
   [[nodiscard]] bool is_refused_as_stranger(Instant now) const;
+  [[nodiscard]] bool is_addressed_to_self(NodeId id, const Presence& presence) const;
 
+  void advance_doubtful(Instant now);
+  void check_removal(Instant now);
   void advance_prepared(Instant now);
   [[nodiscard]] bool begin_generation_if_agreed(Instant now);
   void advance_empty(Instant now);
   void found_cluster(NodeId coordinator);
+  void on_leader_contact(Instant now, NodeId leader);
   void join(const LeaderContact& contact);
   void start_replica();
 
@@ -205,6 +237,13 @@ class Formation {
   Instant adopted_at_ = kNever;
   Instant refused_as_stranger_at_ = kNever;
   std::optional<LeaderContact> leader_contact_;
+  RemovalVerdict removal_;
+  bool is_removed_ = false;
+
+  // These are for a directory that is in doubt.
+  Instant read_again_at_ = kNever;
+  Instant reading_since_ = kNever;
+  Instant repair_evidence_at_ = kNever;
 
   // A prepared server begins only after it has listened for this long without a claim from a running cluster.
   Duration silence_needed_{};

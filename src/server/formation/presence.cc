@@ -8,6 +8,7 @@ namespace {
 
 // How much of a Presence follows its generation.
 enum class Detail : uint8_t { kNone = 0, kPrepared = 1, kPreparedWithOffer = 2 };
+constexpr uint8_t kReceiverNameTag = 1;
 
 bool is_revision(int64_t number) {
   return number > 0 && number <= kFirstRevisionMax;
@@ -33,6 +34,9 @@ std::string encode_presence(const Presence& presence) {
   writer.fixed(presence.generation);
   if (!presence.prepared) {
     writer.fixed(static_cast<uint8_t>(Detail::kNone));
+    if (!presence.receiver_name.is_set()) return frame;
+    writer.fixed(kReceiverNameTag);
+    writer.fixed(presence.receiver_name.value());
     return frame;
   }
   const std::optional<Offer>& offer = presence.prepared->offer;
@@ -64,6 +68,8 @@ std::optional<Presence> decode_presence(ByteView frame) {
       prepared.offer = read_offer(reader);
       if (!prepared.offer) return std::nullopt;
     }
+  } else if (reader.rest().size() > sizeof(uint64_t) && reader.fixed<uint8_t>() == kReceiverNameTag) {
+    presence.receiver_name = NodeId(reader.fixed<uint64_t>());
   }
   if (!reader.ok()) return std::nullopt;
   return presence;

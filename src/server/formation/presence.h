@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/types.h"
 
 namespace conclave::server {
 
@@ -41,6 +42,8 @@ struct Presence {
   Relation relation = Relation::kStranger;
   uint64_t generation = 0;  // zero if the sender has none
   std::optional<Prepared> prepared;
+  // node_id_of() the name under which the sender knows the receiver as a member. Zero if unknown, and before 0.5.
+  NodeId receiver_name;
   friend bool operator==(const Presence&, const Presence&) = default;
 };
 

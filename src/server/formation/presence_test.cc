@@ -18,6 +18,15 @@ TEST(PresenceTest, EveryFormIsReadBack) {
   }
 }
 
+TEST(PresenceTest, TheFrameOfRelease04IsTheSameWithoutTheName) {
+  const std::string old("\x46\2\5\0\0\0\0\0\0\0\0", 11);
+  Presence presence{.relation = Relation::kMemberWithLeader, .generation = 5};
+  EXPECT_EQ(decode_presence(old), presence);
+  presence.receiver_name = NodeId(6);
+  EXPECT_TRUE(encode_presence(presence).starts_with(old));
+  EXPECT_EQ(decode_presence(encode_presence(presence)), presence);
+}
+
 TEST(PresenceTest, WhatIsCutShortOrOutOfRangeIsDropped) {
   const std::string whole = encode_presence(with_offer());
   for (size_t size = 0; size < whole.size(); ++size)

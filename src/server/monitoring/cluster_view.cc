@@ -18,7 +18,8 @@ namespace {
 
 std::string other_cluster_remedy(std::string_view other, std::string_view self) {
   return fmt::format(
-      "If the data of {0} is obsolete, start it with an empty directory, and the leader re-admits it. But if {0} was "
+      "If the data of {0} is obsolete, move its directory away and restart it, and the leader re-admits it. But if {0} "
+      "was "
       "restored or recovered to replace the cluster of {1}, stop the cluster of {1} now: once both serve, they can "
       "grant the same lock.",
       other, self);
@@ -56,6 +57,8 @@ class ViewBuilder {
       known.replaces_voters = node::replace_after_setting(keyspace) > Duration::zero();
       known.has_used_up_spares = api::has_used_up_spares(*inputs_.replica);
       known.membership = &inputs_.replica->raft().membership();
+      known.is_log_full = inputs_.is_log_full;
+      known.has_log_holes = inputs_.replica->raft().status().has_gap;
       known.far_clocks = far_clocks_;
       known.is_clock_outvoted = inputs_.replica->wall_clocks().is_outvoted(inputs_.now);
       known.live_bytes = api::live_bytes(keyspace);
@@ -121,6 +124,7 @@ class ViewBuilder {
 
   // A connection proves little. A member helps the quorum only if it has its data and stores what the leader sends.
   void check_replication(const Member& member, v1::ServerStatus& server) {
+    if (!server.condition().unreadable_data().empty()) return count_as_down(server, "it cannot read its data", "");
     const raft::Raft& raft = inputs_.replica->raft();
     const auto peer = std::ranges::find(raft.peers(), member.id, &raft::Peer::id);
     const bool is_known = peer != raft.peers().end();
@@ -130,8 +134,10 @@ class ViewBuilder {
             : is_known && peer->boot.value() != 0 && !raft.membership().is_voter(member.id, peer->incarnation);
     if (inputs_.generation.has_no_data(member.id) || (member.role == MemberRole::kVoter && has_other_incarnation)) {
       return count_as_down(server, "it has none of the cluster's data",
-                           raft.leader().is_set() ? "The leader admits it automatically, and sends it the data."
-                                                  : "Only a leader can admit it, and that needs a majority with data.");
+                           raft.leader().is_set()
+                               ? "The leader admits it automatically, and sends it the data."
+                               : "Its volume is not mounted, or has been emptied or rolled back. Only a leader can "
+                                 "admit it anew, and that needs a majority with data.");
     }
     if (!view_.is_leaders_view() || !is_known) return;
     const Instant last_response = peer->has_responded ? peer->last_response_at : inputs_.leads_since;

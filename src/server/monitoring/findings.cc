@@ -115,6 +115,7 @@ class Diagnosis {
       check_server_health(server);
       check_backups(server);
     }
+    check_full_disks();
     check_links();
     check_permits();
     check_spares();
@@ -151,6 +152,8 @@ class Diagnosis {
   }
 
   void check_startup() {
+    // check_server_health() reports this one, with the file.
+    if (inputs_.waits_for == StartupWait::kReadableData) return;
     Advice advice = advice_for(inputs_.waits_for, view_.seen_by());
     add_finding(kCritical, advice.finding, std::move(advice.problem), advice.remedy);
   }
@@ -193,6 +196,13 @@ class Diagnosis {
                     "plan DIRECTORIES`.");
         return;
       }
+    }
+    if (inputs_.has_log_holes) {
+      return add_finding(
+          kCritical, "no_leader",
+          fmt::format("{} knows no leader, and could not read a part of its log when it started", view_.seen_by()),
+          "Another server that has those entries supplies them. If none does, the event log_finding names the file: "
+          "make it readable, and restart the server.");
     }
     add_finding(kCritical, "no_leader",
                 fmt::format("a majority of the members is up, but {} knows no leader", view_.seen_by()),
@@ -340,6 +350,7 @@ class Diagnosis {
   }
 
   void report_down_server(const v1::ServerStatus& server) {
+    if (cannot_read_data(server)) return;
     // The others form a working cluster that refuses this server, so they need no remedy.
     using enum StartupWait;
     const StartupWait wait = inputs_.waits_for;
@@ -393,11 +404,43 @@ class Diagnosis {
     return fmt::format("Start it again, or read its log and check the network. If it is lost for good: `{}`.", command);
   }
 
+  [[nodiscard]] bool cannot_read_data(const v1::ServerStatus& server) const {
+    return !server.condition().unreadable_data().empty() &&
+           (!server.is_down() || is_running_without_replicating(server));
+  }
+
+  [[nodiscard]] bool has_majority_with_space() const {
+    const auto with_space = std::ranges::count_if(view_.servers(), [](const v1::ServerStatus& server) {
+      return server.role() != "learner" && !server.is_down() && !server.condition().disk_full();
+    });
+    return with_space > view_.voters() / 2;
+  }
+
+  void check_full_disks() {
+    if (!view_.is_leaders_view() || !inputs_.is_log_full || has_majority_with_space()) return;
+    add_finding(kCritical, "disks_full", "too many disks are full: writes and new locks are refused",
+                "Free some space on a majority of the servers, or enlarge their disks. They resume automatically. "
+                "Releases, deletions and the replacement of a member still work.");
+  }
+
   void check_server_health(const v1::ServerStatus& server) {
     const v1::ServerCondition& condition = server.condition();
+    if (cannot_read_data(server)) {
+      const Advice advice = advice_for(StartupWait::kReadableData, server.name());
+      add_finding(view_.has_quorum() ? kWarning : kCritical, advice.finding,
+                  fmt::format("{}: {}", advice.problem, condition.unreadable_data()), advice.remedy);
+    }
+    if (condition.lacks_join() && view_.servers_size() > 1) {
+      add_finding(
+          kNote, "join_missing",
+          fmt::format("{} has no --join, so it could found a second cluster if it lost its disk", server.name()),
+          "Give it a --join that names all members. That takes effect at its next start.");
+    }
     if (condition.disk_full()) {
       add_finding(kWarning, "disk_full", fmt::format("the disk of {} is full", server.name()),
-                  "Free some space, and it resumes automatically. The other servers continue meanwhile.");
+                  fmt::format("Free some space, and it resumes automatically. {}",
+                              has_majority_with_space() ? "The other servers continue meanwhile."
+                                                        : "Too few servers have space to continue without it."));
     }
     // The last report of a server that is not heard says nothing about the present.
     const bool is_heard = !server.is_down() || is_running_without_replicating(server);
@@ -463,8 +506,8 @@ class Diagnosis {
     if (!has_alarm(api::AlarmKind::kCorrupt)) return;
     add_finding(kCritical, "state_differs",
                 "a corruption alarm is active: members have different states, and writes are refused",
-                fmt::format("`{0} endpoint hashkv` compares them. Restart the server that differs with an "
-                            "empty directory, then run `{0} alarm disarm`.",
+                fmt::format("`{0} endpoint hashkv` compares them. Stop the server that differs, move its directory "
+                            "away, and start it again. Then run `{0} alarm disarm`.",
                             etcdctl_command()));
   }
 

@@ -49,6 +49,9 @@ struct DiagnosisInputs {
   // By server name, the seconds by which its wall clock is ahead of the leader's, if the two are not near.
   std::map<std::string, int64_t> far_clocks{};
   bool is_clock_outvoted = false;  // no majority is near the leader's wall clock
+  // These two describe the server whose view it is.
+  bool is_log_full = false;
+  bool has_log_holes = false;
 };
 
 // Computes the quorum summary and the findings of `view` from view.servers.

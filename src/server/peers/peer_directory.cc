@@ -36,9 +36,11 @@ bool PeerDirectory::has_name(std::string_view name) const {
 }
 
 const JoinEntry* PeerDirectory::join_entry_of(NodeId id) const {
-  const std::string name = name_of(id);
-  const auto found = std::ranges::find_if(join_list_, [&](const JoinEntry& entry) {
-    return node_id_of(entry.name) == id || node_id_from_address(entry) == id || entry.name == name;
+  // The name comes first, because another member may run at the address from which this one has its id.
+  auto found = std::ranges::find(join_list_, name_of(id), &JoinEntry::name);
+  if (found != join_list_.end()) return &*found;
+  found = std::ranges::find_if(join_list_, [id](const JoinEntry& entry) {
+    return node_id_of(entry.name) == id || node_id_from_address(entry) == id;
   });
   return found == join_list_.end() ? nullptr : &*found;
 }
@@ -57,7 +59,12 @@ std::optional<net::PeerAddress> PeerDirectory::address_of(NodeId id) const {
   const auto address = net::parse_address(text.value_or(""));
   if (!address) return joined;
   const std::string name = record->name().empty() && joined ? joined->name : record->name();
-  return net::PeerAddress{.id = id, .host = address->host, .port = address->port, .name = name};
+  net::PeerAddress published{.id = id, .host = address->host, .port = address->port, .name = name};
+  // This server's state may be from before the leader moved, and it gets a newer one only if its answers arrive.
+  if (joined && id == replica_->raft().leader() && (joined->host != address->host || joined->port != address->port)) {
+    published.alternate_address = net::Address{.host = joined->host, .port = joined->port};
+  }
+  return published;
 }
 
 std::vector<net::PeerAddress> PeerDirectory::peers_to_link() const {

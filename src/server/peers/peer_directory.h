@@ -23,10 +23,10 @@ class PeerDirectory {
   void set_replica(const node::Replica& replica) { replica_ = &replica; }
   // Notes that the cluster already exists, so it may have added members, whose ids derive from their addresses.
   void expect_added_members() { expects_added_members_ = true; }
-  // Notes that a running cluster has claimed this empty server, whose --join may name none of its members.
+  // Notes that this server belongs to a cluster whose members it cannot know, and which its --join may not name.
   void expect_unlisted_members() { expects_unlisted_members_ = true; }
 
-  // Returns whether this server is a member and knows a leader. From then on --join is ignored.
+  // Returns whether this server is a member and knows a leader. From then on --join only helps to find that leader.
   [[nodiscard]] bool is_member_with_leader() const;
   // Call this when is_member_with_leader() has become true.
   void on_leader_known();

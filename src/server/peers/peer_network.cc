@@ -12,6 +12,13 @@ namespace {
 // Every build that knows this feature level announces its generation on each link.
 constexpr uint16_t kLevelThatAnnouncesGeneration = 5;
 
+RemovalVerdict::Refuser refuser_of(const net::PeerHello& answer) {
+  using enum RemovalVerdict::Refuser;
+  if (answer.features.highest < net::kLevelThatKnowsStanding) return kOldRelease;
+  // The standing goes by names, so it is kMember if a successor has taken this server's name.
+  return answer.standing == net::PeerStanding::kUnknown ? kWithoutLeader : kMemberWithLeader;
+}
+
 }  // namespace
 
 PeerNetwork::PeerNetwork(const StartupPlan& plan, const Identity& identity)
@@ -43,6 +50,9 @@ Status PeerNetwork::listen(net::Loop& loop, env::NetworkReceiver& receiver, Form
       .standing_of = [this](NodeId id) { return directory_.standing_of(id); },
       .on_refusal =
           [&loop, &formation](const net::PeerHello& answer) {
+            if (answer.verdict == net::PeerVerdict::kUnknownMember) {
+              formation.on_refused_as_unknown(loop.now(), answer.member, refuser_of(answer));
+            }
             if (answer.standing == net::PeerStanding::kMember) {
               formation.on_refused_as_member(loop.now(), answer.cluster);
             } else if (answer.standing == net::PeerStanding::kStranger ||
@@ -84,21 +94,23 @@ bool PeerNetwork::on_frame(Instant now, NodeId from, ByteView frame) {
   return true;
 }
 
-bool PeerNetwork::sync_with_membership(const Membership& newest, uint64_t records_version) {
+void PeerNetwork::sync_with_membership(const Membership& newest, NodeId leader, uint64_t records_version) {
   const Membership& applied = directory_.applied_membership();
   const bool is_member_with_leader = directory_.is_member_with_leader();
   if (is_member_with_leader == link_inputs_.is_member_with_leader && link_inputs_.records == records_version &&
-      newest == link_inputs_.newest && applied == link_inputs_.applied) {
-    return false;
+      newest == link_inputs_.newest && applied == link_inputs_.applied && leader == link_inputs_.leader) {
+    return;
   }
-  link_inputs_ = {
-      .newest = newest, .applied = applied, .records = records_version, .is_member_with_leader = is_member_with_leader};
+  link_inputs_ = {.newest = newest,
+                  .applied = applied,
+                  .leader = leader,
+                  .records = records_version,
+                  .is_member_with_leader = is_member_with_leader};
   if (is_member_with_leader) directory_.on_leader_known();
   links_->set_peers(directory_.peers_to_link());
   for (const net::PeerLinkState& link : links_->states()) {
     if (link.connected) announce_addresses(link.id);
   }
-  return true;
 }
 
 void PeerNetwork::poll(Instant now) {
@@ -168,28 +180,6 @@ void PeerNetwork::log_lost_peers(Instant now) {
     log_info("member_back", "reconnected to a peer",
              {{"name", name(id)}, {"after_ms", fmt::format("{}", to_milliseconds(after))}});
   }
-}
-
-// Detects that this server was removed while it was offline. Its last applied configuration was committed, so any
-// majority of those voters includes one that knows this server as a member. That voter refuses the connection only if a
-// later committed configuration removed this server.
-bool PeerNetwork::is_refused_by_majority() const {
-  if (directory_.is_member_with_leader()) return false;
-  const Membership& membership = directory_.applied_membership();
-  if (membership.is_joint() || !membership.contains(identity_.node)) return false;
-  size_t voters = 0;
-  size_t refusals = 0;
-  const std::vector<net::PeerLinkState> links = links_->states();
-  for (const Member& member : membership.members()) {
-    if (member.role != MemberRole::kVoter) continue;
-    ++voters;
-    const auto link = std::ranges::find(links, member.id, &net::PeerLinkState::id);
-    if (link != links.end() && !link->connected && link->refusals > 0 &&
-        link->refusal == net::PeerVerdict::kUnknownMember) {
-      ++refusals;
-    }
-  }
-  return refusals > voters / 2;
 }
 
 void PeerNetwork::log_incompatible_peer() {

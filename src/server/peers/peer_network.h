@@ -37,8 +37,8 @@ class PeerNetwork {
   void on_link_up(Instant now, NodeId peer);
   // Handles frames with addresses and pings. Returns false for any other frame.
   [[nodiscard]] bool on_frame(Instant now, NodeId from, ByteView frame);
-  // Updates the links if the membership or the members' published addresses have changed, and returns whether they had.
-  [[nodiscard]] bool sync_with_membership(const Membership& newest, uint64_t records_version);
+  // Updates the links if the membership, the leader or the members' published addresses have changed.
+  void sync_with_membership(const Membership& newest, NodeId leader, uint64_t records_version);
   // Called periodically to send pings and to log unreachable peers.
   void poll(Instant now);
 
@@ -47,8 +47,6 @@ class PeerNetwork {
   [[nodiscard]] net::PeerAddress address_of(NodeId peer) const;
   [[nodiscard]] Bootstrap::LinkProblem link_problem(NodeId peer) const;
   [[nodiscard]] std::vector<api::RoundTripMetrics> round_trip_metrics() const { return round_trips_.metrics(); }
-  // Must only be called once the replica runs.
-  [[nodiscard]] bool is_refused_by_majority() const;
   // Each of the next two functions logs at most once per process.
   void log_incompatible_peer();
   void log_refusal_as_non_member();
@@ -58,6 +56,7 @@ class PeerNetwork {
   struct LinkInputs {
     Membership newest;
     Membership applied;
+    NodeId leader;
     uint64_t records = 0;
     bool is_member_with_leader = false;
   };

@@ -1,6 +1,7 @@
 #include "server/recovery/rebuild_cluster.h"
 
 #include <algorithm>
+#include <array>
 #include <filesystem>
 
 #include "coordination/schedule/schedule_records.h"
@@ -21,7 +22,15 @@ namespace {
 // their directories are never taken for ours.
 constexpr uint64_t kPreparedClusterSalt = 0x7265'7469'7265'6422;
 
-// Returns the directory, which holds only kRestoringFile. Whatever an interrupted restore has left there is deleted.
+// Somebody may have put other files into the directory of an interrupted restore, such as the backup.
+bool is_written_by_restore(std::string_view name) {
+  constexpr std::array<std::string_view, 6> kNames = {"generation",    "identity",         kOriginFile,
+                                                      "restored-join", wal::kLogDirectory, wal::kSnapshotDirectory};
+  if (name.ends_with(".new")) name = name.substr(0, name.rfind('.'));
+  return std::ranges::find(kNames, name) != kNames.end();
+}
+
+// Returns the directory, with kRestoringFile in it. What an interrupted restore has written there is deleted.
 Result<std::unique_ptr<env::PosixDisk>> begin_directory(const std::string& path) {
   RETURN_IF_ERROR(check_data_path(path));
   std::error_code error;
@@ -39,8 +48,8 @@ Result<std::unique_ptr<env::PosixDisk>> begin_directory(const std::string& path)
   if (!was_interrupted) RETURN_IF_ERROR(disk->open(kRestoringFile, {.mode = env::OpenMode::kCreate}));
   // The other restore may still be running.
   ASSIGN_OR_RETURN(const auto lock, disk->lock());
-  std::erase(names, "lock");
   for (const std::string& name : names) {
+    if (!is_written_by_restore(name)) continue;
     std::filesystem::remove_all(std::filesystem::path(path) / name, error);
     if (error) return fail(ErrorCode::kIo, "{}/{}: {}", path, name, error.message());
   }

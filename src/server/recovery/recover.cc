@@ -9,6 +9,7 @@
 #include "node/storage/storage.h"
 #include "server/data/catch_up_mark.h"
 #include "server/data/formation_files.h"
+#include "wal/blank.h"
 
 namespace conclave::server {
 namespace {
@@ -23,6 +24,7 @@ struct OpenSurvivor {
   uint64_t generation = 0;
   bool has_replica = false;
   node::RecoveredReplica found;
+  std::string log_problem;
 };
 
 Result<OpenSurvivor> open_stopped_server(const std::string& directory) {
@@ -38,10 +40,21 @@ Result<OpenSurvivor> open_stopped_server(const std::string& directory) {
                 opened.identity.name);
   }
   opened.lock = std::move(*lock);
-  ASSIGN_OR_RETURN(node::Storage::Inspection seen, node::Storage::inspect(*opened.disk, opened.identity.cluster));
-  const auto replica = seen.replicas.find(kRaftGroupId);
-  opened.has_replica = replica != seen.replicas.end();
-  if (opened.has_replica) opened.found = std::move(replica->second);
+  Result<node::Storage::Inspection> seen = node::Storage::inspect(*opened.disk, opened.identity.cluster);
+  if (!seen && seen.error().code == ErrorCode::kVersion) return std::unexpected(seen.error());
+  opened.has_replica = seen && seen->replicas.contains(kRaftGroupId);
+  if (opened.has_replica) opened.found = std::move(seen->replicas.at(kRaftGroupId));
+  if (opened.has_replica && opened.found.recovered.certainty == StateCertainty::kCertain) return opened;
+  auto snapshot = node::Storage::inspect_snapshot(*opened.disk, opened.identity.cluster, kRaftGroupId);
+  if (snapshot && snapshot->recovered.last.index > opened.found.recovered.last.index) {
+    opened.has_replica = true;
+    opened.found = std::move(*snapshot);
+    opened.log_problem = seen ? "what can be read of it ends before the snapshot" : seen.error().message;
+  } else if (!seen && seen.error().code != ErrorCode::kNotFound) {
+    return fail(seen.error().code, "{}: {}", directory, seen.error().message);
+  } else if (!seen && !wal::is_log_blank(*opened.disk).value_or(false)) {
+    return fail(ErrorCode::kUnreadable, "{}: the log has segments, but both manifests are missing", directory);
+  }
   return opened;
 }
 
@@ -96,14 +109,25 @@ Survivor describe_survivor(const std::string& directory, const OpenSurvivor& ope
           .last_readable = last_readable.index,
           .last_readable_term = last_readable.term,
           .commit = recovered.commit,
-          .membership = membership_of(recovered),
-          .has_caught_up = !has_catch_up_mark(*opened.disk)};
+          .membership = node::membership_of(recovered),
+          .has_caught_up = !has_catch_up_mark(*opened.disk),
+          .log_problem = opened.log_problem};
 }
 
 }  // namespace
 
 std::vector<std::string> warnings_about(const Survivor& survivor) {
   std::vector<std::string> warnings;
+  if (!survivor.log_problem.empty()) {
+    warnings.push_back(
+        fmt::format("the log of {} cannot be used ({}), so a recovery takes its snapshot alone and loses every write "
+                    "after entry {}. A backup may be newer",
+                    survivor.directory, survivor.log_problem, survivor.last.index));
+  } else if (survivor.certainty != StateCertainty::kCertain) {
+    warnings.push_back(
+        fmt::format("the end of the log of {} cannot be read, so a recovery from it may lose writes after entry {}",
+                    survivor.directory, survivor.last_readable));
+  }
   if (survivor.last_readable < survivor.last.index) {
     warnings.push_back(fmt::format("the log of {} is damaged, so a recovery from it loses entries {} to {}",
                                    survivor.directory, survivor.last_readable.next(), survivor.last.index));
@@ -114,24 +138,16 @@ std::vector<std::string> warnings_about(const Survivor& survivor) {
         survivor.directory));
   }
   if (survivor.identity.removed) {
-    warnings.push_back(fmt::format(
-        "the server of {} was removed from the cluster, so it lacks all later writes. A backup may be newer",
-        survivor.directory));
+    warnings.push_back(
+        fmt::format("the server of {} was removed from the cluster, as far as it knows, so it may lack later writes. A "
+                    "backup may be newer",
+                    survivor.directory));
   }
   if (survivor.has_diverged()) {
     warnings.push_back(fmt::format("the state of {} differed from the majority's after entry {}, so it may be wrong",
                                    survivor.directory, survivor.identity.diverged_at));
   }
   return warnings;
-}
-
-Membership membership_of(const RecoveredState& recovered) {
-  Membership membership = recovered.snapshot.membership;
-  for (const Entry& entry : recovered.entries) {
-    if (entry.type != EntryType::kConfiguration) continue;
-    if (auto decoded = Membership::decode(entry.payload.view())) membership = *decoded;
-  }
-  return membership;
 }
 
 bool holds_nothing(const std::string& directory) {

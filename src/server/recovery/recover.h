@@ -32,6 +32,7 @@ struct Survivor {
   Membership membership;      // the latest configuration in the log
   int64_t revision = 0;       // that a recovery would begin from
   bool has_caught_up = true;  // since it got the directory (data/catch_up_mark.h)
+  std::string log_problem;    // if set, the state is that of a snapshot alone
   // A diverged state may be wrong, so it is used only as a last resort.
   [[nodiscard]] bool has_diverged() const { return identity.diverged_at.value() != 0; }
 };
@@ -43,9 +44,6 @@ struct Survivor {
 
 // Returns what the operator should know before a cluster is made from this directory, as sentences.
 [[nodiscard]] std::vector<std::string> warnings_about(const Survivor& survivor);
-
-// Returns the latest configuration in the log, whether or not it is committed.
-[[nodiscard]] Membership membership_of(const RecoveredState& recovered);
 
 struct RecoveryPlan {
   std::vector<Survivor> survivors;  // the most advanced first

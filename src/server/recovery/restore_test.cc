@@ -108,7 +108,9 @@ TEST_F(RestoreTest, AnUnfinishedDirectoryIsRefusedAndMayBeRestoredAgain) {
   EXPECT_FALSE(restore(options)) << "a finished one is never overwritten";
   std::ofstream(options.data + "/restoring").close();
   EXPECT_TRUE(open_data_directory(options.data, clock, claim).error().message.ends_with("run it again"));
+  std::ofstream(options.data + "/backup.db") << "precious";
   ASSERT_TRUE(restore(options));
+  EXPECT_TRUE(std::filesystem::exists(options.data + "/backup.db"));
   EXPECT_EQ(open_data_directory(options.data, clock, claim).value().origin.kind, Origin::Kind::kPrepared);
 }
 

@@ -1,0 +1,166 @@
+#include "sim/formation/volumes_suite.h"
+
+#include <algorithm>
+#include <array>
+#include <functional>
+#include <optional>
+#include <utility>
+
+#include "raft/describe.h"
+#include "sim/formation/world.h"
+#include "sim/run/runner.h"
+
+namespace conclave::sim {
+namespace {
+
+class VolumesScenario {
+ public:
+  explicit VolumesScenario(uint64_t seed) : world_(seed) {
+    shared_.has_sudden_deaths = false;
+    shared_.refuses_unknown_servers = true;
+    shared_.on_stopped_as_removed = [this](size_t machine) {
+      if (removed_ != machine)
+        shared_.check.violate(machine_name(machine) + " is a member, but has stopped as removed");
+    };
+  }
+
+  RunResult run(Duration time) {
+    const Instant began = shared_.now;
+    found_cluster();
+    while (shared_.now - began < time && stall_.empty() && shared_.check.violation().empty()) {
+      if (shared_.random.chance(1, 4)) {
+        remove_and_add_again();
+      } else {
+        boot_some_without_data();
+      }
+    }
+    RunResult result{
+        .message = shared_.check.violation(), .simulated_time = shared_.now - began, .counts = shared_.counts};
+    if (!result.message.empty()) {
+      result.verdict = Verdict::kSafety;
+    } else if (!stall_.empty()) {
+      result.verdict = Verdict::kLiveness;
+      result.message = stall_;
+    }
+    result.operations_attempted = result.operations_acknowledged = shared_.check.tokens_given();
+    result.digest = shared_.random.next() ^ shared_.check.tokens_given();
+    return result;
+  }
+
+ private:
+  // The two founders keep their --join, which does not name the third server.
+  void found_cluster() {
+    for (const size_t machine : {0, 1}) {
+      world_.machine(machine).command = {.join = {0, 1}};
+      world_.start(machine);
+    }
+    world_.machine(0).process->formation().init(shared_.now, kNever, [](const server::Bootstrap::Outcome&) {});
+    if (wait_until("the founders have a leader", [this] { return is_whole(2); })) add(2);
+  }
+
+  void add(size_t machine) {
+    world_.machine(machine).directory = {};
+    world_.machine(machine).command = {.join = {0, 1, 2}, .cluster = world_.leader()->directory().cluster};
+    world_.leader()->add_member(machine);
+    removed_.reset();
+    world_.start(machine);
+    // It may stand still in the middle of the old log, where it is removed.
+    pause(std::chrono::milliseconds(500));
+    world_.machine(machine).is_cut_off = shared_.random.coin();
+    pause(std::chrono::seconds(8));
+    world_.machine(machine).is_cut_off = false;
+    wait_until("an added server votes", [this] { return is_whole(3); });
+  }
+
+  void remove_and_add_again() {
+    const size_t machine = shared_.random.below(kFormationMachines);
+    removed_ = machine;
+    if (machine != world_.leader()->machine() && shared_.random.coin()) world_.kill(machine);
+    world_.leader()->remove_member(world_.machine(machine).directory.node);
+    if (!wait_until("two members are left", [this] { return is_whole(2); })) return;
+    world_.start(machine);
+    const auto has_stopped = [&] { return world_.machine(machine).process == nullptr && is_whole(2); };
+    if (wait_until("a removed server stops", has_stopped)) add(machine);
+  }
+
+  void boot_some_without_data() {
+    const size_t first = shared_.random.below(kFormationMachines);
+    const size_t count = 1 + shared_.random.below(kFormationMachines);
+    const int64_t revision = world_.leader()->state().revision;
+    std::array<std::optional<SimDirectory>, kFormationMachines> unmounted;
+    for (size_t i = 0; i < count; ++i) {
+      const size_t machine = (first + i) % kFormationMachines;
+      world_.kill(machine);
+      SimDirectory& directory = world_.machine(machine).directory;
+      if (shared_.random.chance(2, 3)) {
+        unmounted.at(machine) = std::exchange(directory, {});
+      } else {
+        directory.is_unreadable = true;
+      }
+    }
+    for (size_t machine = 0; machine < kFormationMachines; ++machine) world_.start(machine);
+    pause(std::chrono::seconds(20));
+    // A single server may have been readmitted meanwhile. Its volume then comes back as a disk that was rolled back.
+    for (size_t machine = 0; machine < kFormationMachines; ++machine) {
+      if (unmounted.at(machine)) {
+        world_.kill(machine);
+        world_.machine(machine).directory = std::move(*unmounted.at(machine));
+      }
+      world_.machine(machine).directory.is_unreadable = false;
+    }
+    for (size_t machine = 0; machine < kFormationMachines; ++machine) world_.start(machine);
+    // FormationCheck notices a lost write when its token is given again.
+    wait_until("the cluster works after the fault",
+               [&] { return is_whole(3) && world_.leader()->state().revision > revision; });
+  }
+
+  bool is_whole(size_t members) {
+    if (world_.leader() == nullptr) return false;
+    const raft::Raft& raft = *world_.leader()->raft();
+    const Membership& membership = raft.membership();
+    if (membership.members().size() != members || membership.is_joint() || raft.commit() != raft.log().last_index())
+      return false;
+    return std::ranges::all_of(raft.peers(), [&](const raft::Peer& peer) {
+      return !membership.contains(peer.id) || (membership.is_voter(peer.id, peer.incarnation) && peer.identity_proven &&
+                                               !peer.link_broken && peer.match == raft.commit());
+    });
+  }
+
+  void pause(Duration most) { world_.run_for(shared_.random.between(Duration::zero(), most)); }
+
+  bool wait_until(std::string_view what, const std::function<bool()>& condition) {
+    for (int second = 0; second < 60 && shared_.check.violation().empty(); ++second) {
+      world_.run_for(std::chrono::seconds(1));
+      if (condition()) return true;
+    }
+    stall_ = fmt::format("not within a minute: {}", what);
+    for (size_t machine = 0; machine < kFormationMachines; ++machine) {
+      const FormationProcess* const process = world_.machine(machine).process.get();
+      const raft::Raft* const raft = process == nullptr ? nullptr : process->raft();
+      stall_ += fmt::format("; {}: {}", machine_name(machine),
+                            raft == nullptr ? "no replica" : raft::describe(raft->status()));
+    }
+    return false;
+  }
+
+  FormationWorld world_;
+  FormationProcess::Surroundings& shared_ = world_.surroundings();
+  std::optional<size_t> removed_;
+  std::string stall_;
+};
+
+RunResult run_volumes(RunContext& context) {
+  return VolumesScenario(context.seed).run(context.time);
+}
+
+}  // namespace
+
+void add_volumes_suite() {
+  add_suite({.name = "volumes",
+             .description = "volumes that are unmounted or unreadable for a while, and removed members",
+             .run = &run_volumes,
+             .expected_counts = {"logs given up", "lost disks noticed", "refusals by empty servers",
+                                 "removed servers stopped"}});
+}
+
+}  // namespace conclave::sim
