@@ -1,7 +1,21 @@
 # One cluster, one history: restores, lost disks and copied directories, on real servers.
-foreach(part restores sessions lost_disks directories clients)
+foreach(part restores sessions lost_disks directories clients members)
   add_test(NAME lineage.${part}
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/${part}_test.py --conclave $<TARGET_FILE:conclave>)
   set_tests_properties(lineage.${part} PROPERTIES TIMEOUT 600)
 endforeach()
-conclave_long_tests(lineage.restores lineage.sessions lineage.lost_disks lineage.clients)
+conclave_long_tests(lineage.restores lineage.sessions lineage.lost_disks lineage.clients lineage.members)
+
+# A sanitizer's runtime must be the first library of a process, so nothing can be preloaded there.
+if(CONCLAVE_SANITIZE OR CONCLAVE_FUZZ)
+  return()
+endif()
+add_library(failing_reads MODULE failing_reads.cc)
+foreach(class Alone OneOfThree TwoOfThree ThreeOfThree Waiting LostForGood)
+  add_test(NAME lineage.doubtful_starts.${class}
+    COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/doubtful_starts_test.py --conclave $<TARGET_FILE:conclave> ${class})
+  set_tests_properties(lineage.doubtful_starts.${class} PROPERTIES TIMEOUT 900
+    ENVIRONMENT "FAILING_READS_LIBRARY=$<TARGET_FILE:failing_reads>;HANGING_DISK=$<TARGET_FILE:hanging_disk>")
+endforeach()
+conclave_long_tests(lineage.doubtful_starts.Alone lineage.doubtful_starts.ThreeOfThree)
+conclave_nightly_tests(lineage.doubtful_starts.OneOfThree lineage.doubtful_starts.TwoOfThree)

@@ -15,8 +15,9 @@ import time
 
 from sick_voter import BesideASickVoter
 
-from harness import SKIPPED, suite, use_full_size_servers
+from harness import HOST, SKIPPED, cluster, suite, use_full_size_servers
 from harness.calls import fetch
+from harness.codes import UNAVAILABLE
 from harness.wait import wait_until
 
 CLONE_NEWNS = 0x00020000
@@ -111,6 +112,21 @@ class FullDisk(BesideASickVoter):
         wait_until("its log has no space", is_log_full, limit=120, pause=0)
         self.expect_the_others_to_be_needed(sick, f"the disk of {sick.name} is full")
         self.expect_it_can_be_taken_out(sick)
+
+    def test_all_disks_are_full(self):
+        self.cluster.start()
+        for server in self.servers:
+            wait_until("its spare segments are made", lambda server=server: len(list(server.data.glob("wal/segment-????????"))) == 4)
+            self.fill(server)
+        wait_until("writes are refused", lambda: not self.write(self.servers[0]) and "disks_full" in self.findings(code=None), limit=120,
+                   pause=0)
+        self.assertNotIn("The other servers continue", self.conclave("status", code=UNAVAILABLE))
+        leader = self.cluster.leader()
+        asked, replaced = (server for server in self.servers if server is not leader)
+        self.conclave("member", "replace", replaced.name, f"n4={HOST}:{cluster.free_ports(1)[0]}", at=asked)
+        for server in self.servers:
+            self.filler(server).unlink()
+        wait_until("writes work again", lambda: self.write(asked), limit=60)
 
     def caught_up(self, server):
         for each in self.status()["servers"]:
