@@ -9,7 +9,7 @@ conclave_library(conclave_raft_testing
 set_target_properties(conclave_raft_testing PROPERTIES EXCLUDE_FROM_ALL TRUE)
 conclave_test(raft_test CPU_BOUND
   SOURCES chaos_test.cc dissertation_test.cc hostile_test.cc log_test.cc raft_test.cc
-    recovery_test.cc script_test.cc
+    recovery_test.cc script_test.cc slowness_test.cc
   DEPENDS conclave_raft_testing)
 if(TARGET raft_test)
   target_compile_definitions(raft_test PRIVATE CONCLAVE_RAFT_TESTDATA="${CMAKE_CURRENT_SOURCE_DIR}/testdata")

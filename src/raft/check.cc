@@ -159,8 +159,10 @@ class MessageChecker {
   }
   [[nodiscard]] bool matches_fetch(uint64_t id) const {
     const LogFetch& fetch = raft_.fetch_;
-    return (fetch.kind == LogFetch::Kind::kRepair || fetch.kind == LogFetch::Kind::kCatchUp) &&
-           fetch.peer == header_.from && fetch.id == id;
+    const bool repairs = fetch.kind == LogFetch::Kind::kRepair;
+    // A repair asks the peers in turn under one id, and takes the first answer.
+    const bool was_asked = fetch.peer == header_.from || (repairs && !fetch.receives_snapshot && sender() != nullptr);
+    return (repairs || fetch.kind == LogFetch::Kind::kCatchUp) && was_asked && id != 0 && fetch.id == id;
   }
   // Validates the sender of a message that only leaders send. A term has at most one leader, and term zero has none.
   [[nodiscard]] Refusal check_leader() const {

@@ -9,6 +9,11 @@
 
 namespace conclave::raft {
 
+// On slow disks or links, an election gets at most this many election timeouts beyond its usual time.
+constexpr int kExtraElectionTimeoutsMax = 8;
+// Another server's vote may wait for a write that has just begun, and its disk may be somewhat slower than this one.
+constexpr int kWritesPerVote = 3;
+
 bool Raft::has_live_leader() const {
   if (role_ == Role::kLeader) return true;
   return leader_.is_set() && !leader_link_broken_ && context_.now < last_leader_contact_ + leader_timeout_;
@@ -28,7 +33,11 @@ void Raft::start_election_timer() {
 
 void Raft::tick_election() {
   if (election_deadline_ > context_.now) return;
-  if (role_ == Role::kPreCandidate && is_blocked_by_stale_log()) {
+  if (is_storing_vote()) {
+    reset_election_deadline();
+  } else if (awaits_late_votes()) {
+    request_votes();
+  } else if (role_ == Role::kPreCandidate && is_blocked_by_stale_log()) {
     start_catch_up();
   } else if (can_campaign()) {
     start_pre_vote();
@@ -37,6 +46,30 @@ void Raft::tick_election() {
     if (role_ == Role::kFollower && leader_.is_set()) return become_follower(vote_.term, NodeId());
     reset_election_deadline();
   }
+}
+
+// A new term would void the votes that are on their way, so silence alone does not end a campaign.
+bool Raft::awaits_late_votes() const {
+  return role_ == Role::kCandidate &&
+         context_.now < vote_stored_at_ + kExtraElectionTimeoutsMax * options_.election_timeout &&
+         std::ranges::all_of(
+             peers_,
+             [](const Peer& peer) {
+               return peer.vote_response == Peer::VoteResponse::kNoResponse ||
+                      peer.vote_response == Peer::VoteResponse::kGranted;
+             });
+}
+
+void Raft::vote_for(Term term, NodeId candidate) {
+  state_.set_vote(term, candidate);
+  voted_at_ = context_.now;
+  reset_election_deadline();
+}
+
+void Raft::on_vote_stored() {
+  vote_stored_at_ = context_.now;
+  election_deadline_ +=
+      std::min(kWritesPerVote * (context_.now - voted_at_), kExtraElectionTimeoutsMax * default_election_timeout_);
 }
 
 void Raft::on(const WillingToLead& input) {
@@ -80,6 +113,7 @@ void Raft::on_peer_restarted(const Header& header) {
   if (header.from == leader_ && role_ == Role::kFollower && header.term == vote_.term) {
     // The leader restarted, so it cannot lead this term again.
     leader_ = NodeId();
+    fail_forwarded_reads();
     retry_election_soon();
   }
 }
@@ -135,7 +169,8 @@ void Raft::handle(const Header& header, const VoteRequest& request) {
     refuse_with(VoteRefusal::kIdentityUnproven);
     return;
   }
-  if (!request.pre_vote && vote_.candidate.is_set() && vote_.candidate != header.from) {
+  // A vote that is still being stored may decide the present election, which a new one would then overturn.
+  if (request.pre_vote ? is_storing_vote() : vote_.candidate.is_set() && vote_.candidate != header.from) {
     refuse_with(VoteRefusal::kAlreadyVoted);
     return;
   }
@@ -149,9 +184,11 @@ void Raft::handle(const Header& header, const VoteRequest& request) {
       refuse_with(VoteRefusal::kLeaderAlive);
       return;
     }
-    if (vote_.candidate != header.from) state_.set_vote(vote_.term, header.from);
-    reset_election_deadline();
+    if (vote_.candidate != header.from) vote_for(vote_.term, header.from);
     if (role_ != Role::kFollower) become_follower(vote_.term, NodeId());
+  } else if (role_ == Role::kPreCandidate && request.last == log_.last() && header.from < options_.self) {
+    // On a slow link, random delays are too short to keep two campaigns apart, so one of the two gives way.
+    abandon_campaign();
   }
   send(header.from,
        VoteReply{
@@ -296,14 +333,19 @@ void Raft::campaign(bool transfer) {
   role_ = Role::kCandidate;
   leader_ = NodeId();
   campaign_is_transfer_ = transfer;
-  state_.set_vote(vote_.term.next(), options_.self);
+  vote_for(vote_.term.next(), options_.self);
   campaign_term_ = vote_.term;
   forget_progress_with_leader();
   for (Peer& peer : peers_) peer.vote_response = Peer::VoteResponse::kNoResponse;
+  fail_forwarded_reads();
+  request_votes();
+}
+
+void Raft::request_votes() {
   reset_election_deadline();
   for (const Peer& peer : peers_) {
-    send(peer.id,
-         VoteRequest{.pre_vote = false, .transfer = transfer, .campaign_term = campaign_term_, .last = log_.last()});
+    if (peer.vote_response != Peer::VoteResponse::kNoResponse) continue;
+    send(peer.id, VoteRequest{.transfer = campaign_is_transfer_, .campaign_term = campaign_term_, .last = log_.last()});
   }
   count_votes();
 }
@@ -318,6 +360,9 @@ void Raft::become_leader() {
   stop_fetch();
   reset_transfer(campaign_is_transfer_);
   clock_lease_forfeited_ = false;
+  // The first replies may take as long as the votes did.
+  quorum_due_at_ = context_.now + options_.election_timeout +
+                   std::min(context_.now - vote_stored_at_, kExtraElectionTimeoutsMax * default_election_timeout_);
   start_replication();
 }
 

@@ -46,7 +46,7 @@ void Raft::reset_transfer(bool elected_by_transfer) {
 
 void Raft::tick_transfer() {
   if (transfer_deadline_ <= context_.now) {
-    // Abort a transfer that did not finish within an election timeout (dissertation 3.10).
+    // Abort a transfer that did not finish in time (dissertation 3.10).
     REACHED(transfer_abandoned);
     cancel_transfer();
   }
@@ -80,7 +80,8 @@ void Raft::transfer_if_disk_stalled() {
   });
   if (!others) return;
   const Duration overdue = context_.now - oldest.started_at - options_.disk_stall_threshold;
-  if (overdue < excused_disk_time(log_, first_index_of_term_)) return;
+  // On equally slow disks, this write takes twice as long as the others' if it has just missed a sync.
+  if (overdue < std::max(excused_disk_time(log_, first_index_of_term_), 2 * commit_time_)) return;
   const Peer* target = best_transferee();
   if (target == nullptr) return;
   REACHED(handover_from_stalled_disk);
@@ -111,7 +112,7 @@ void Raft::cancel_transfer() {
 
 void Raft::start_transfer(NodeId target) {
   transfer_target_ = target;
-  transfer_deadline_ = context_.now + options_.election_timeout;
+  transfer_deadline_ = context_.now + transfer_timeout();
   timeout_now_sent_ = false;
   finish_transfer_if_caught_up();
 }

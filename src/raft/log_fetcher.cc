@@ -1,6 +1,7 @@
 // Fetches entries from peers that need not be the leader, either to repair a hole in the log or to catch up before an
 // election. It also serves such requests. docs/internals/raft.md gives the safety arguments.
 #include <algorithm>
+#include <utility>
 
 #include "base/assert.h"
 #include "base/mark.h"
@@ -8,16 +9,28 @@
 
 namespace conclave::raft {
 
+// In election timeouts: how long a silent peer is waited for, and the longest pause before it is asked again.
+constexpr int kFetchTimeouts = 4;
+
 void Raft::tick_fetch() {
-  if (fetch_.retry_at <= context_.now) {
-    if (fetch_.kind == LogFetch::Kind::kRepair) {
-      start_repair();
-    } else {
-      // The peer did not respond in time.
-      REACHED(catch_up_abandoned);
-      stop_fetch();
-      retry_election_soon();
-    }
+  if (fetch_.retry_at > context_.now) return;
+  fetch_.chunk_request.reset();
+  const bool repairs = fetch_.kind == LogFetch::Kind::kRepair;
+  const Peer* const peer = peers_.find_peer(fetch_.peer);
+  const bool may_still_answer = peer != nullptr && !peer->link_broken &&
+                                context_.now < fetch_.asked_at + kFetchTimeouts * options_.election_timeout;
+  if (repairs && (peer == nullptr || !log_.has_gap() || fetch_.prev != log_.position_at(log_.last_contiguous_index()) ||
+                  fetch_.position_after_gap != log_.known_position_after_gap())) {
+    start_repair();
+  } else if (may_still_answer && (!repairs || fetch_.receives_snapshot)) {
+    repeat_fetch_request();
+  } else if (repairs) {
+    fetch_.attempts = 0;
+    ask_next_peer();
+  } else {
+    REACHED(catch_up_abandoned);
+    stop_fetch();
+    retry_election_soon();
   }
 }
 
@@ -62,14 +75,11 @@ void Raft::handle(const Header& header, const FetchRequest& request) {
 }
 
 void Raft::handle(const Header& header, const FetchReply& reply) {
+  if (!reply.entries.empty()) fetch_.last_answer_time = context_.now - fetch_.asked_at;
   if (fetch_.kind == LogFetch::Kind::kRepair) {
     if (!reply.ok || reply.entries.empty()) {
       // Try the next peer. After all peers have failed, wait for the retry timer.
-      const uint32_t asked = fetch_.attempts + 1;
-      if (asked < peers_.size()) {
-        start_repair();
-        fetch_.attempts = asked;
-      }
+      if (header.from == fetch_.peer && ++fetch_.attempts < peers_.size()) ask_next_peer();
       return;
     }
     if (!log_.matches(reply.prev)) {
@@ -79,7 +89,8 @@ void Raft::handle(const Header& header, const FetchReply& reply) {
     merge_entries(reply.entries);
     if (log_.has_gap()) {
       REACHED(repair_goes_on);
-      --next_repair_peer_;  // fetch the rest from the same peer
+      // Fetch the rest from the same peer.
+      next_repair_peer_ = static_cast<size_t>(std::ranges::find(peers_, header.from, &Peer::id) - peers_.begin());
       start_repair();
     } else {
       REACHED(repaired_by_peer);
@@ -112,13 +123,18 @@ void Raft::handle(const Header& header, const FetchReply& reply) {
 }
 
 void Raft::start_repair() {
-  stop_fetch();
-  if (!log_.has_gap() || peers_.empty()) return;
-  fetch_.kind = LogFetch::Kind::kRepair;
+  if (!log_.has_gap() || peers_.empty()) return stop_fetch();
+  fetch_ = {.kind = LogFetch::Kind::kRepair, .last_answer_time = fetch_.last_answer_time};
   fetch_.prev = log_.position_at(log_.last_contiguous_index());
   fetch_.position_after_gap = log_.known_position_after_gap();
   fetch_.peer = peers_.all()[next_repair_peer_++ % peers_.size()].id;
   send_fetch_request();
+}
+
+void Raft::ask_next_peer() {
+  fetch_.peer = peers_.all()[next_repair_peer_++ % peers_.size()].id;
+  fetch_.receives_snapshot = false;
+  repeat_fetch_request();
 }
 
 void Raft::postpone_repair() {
@@ -172,8 +188,14 @@ void Raft::continue_catch_up() {
   }
 }
 
-void Raft::extend_fetch_deadline() {
-  fetch_.retry_at = context_.now + options_.election_timeout;
+void Raft::request_chunk(const ChunkStored& stored) {
+  const SnapshotReply request{.fetch_id = fetch_.id, .last = stored.metadata.last, .offset = stored.offset};
+  // Answering a duplicate would double every later chunk.
+  if (std::exchange(fetch_.chunk_request, request) == request) return;
+  fetch_.last_answer_time = context_.now - std::exchange(fetch_.asked_at, context_.now);
+  fetch_.retry_at = context_.now + std::min(options_.election_timeout + fetch_.last_answer_time,
+                                            kFetchTimeouts * options_.election_timeout);
+  send(stored.from, request);
 }
 
 void Raft::stop_fetch() {
@@ -182,7 +204,17 @@ void Raft::stop_fetch() {
 
 void Raft::send_fetch_request() {
   fetch_.id = ++last_fetch_id_;
-  fetch_.retry_at = context_.now + 2 * options_.heartbeat_interval;
+  fetch_.asked_at = context_.now;
+  repeat_fetch_request();
+}
+
+// Each repeat may bring another copy of a large answer, so the pauses grow with the time that answers take.
+void Raft::repeat_fetch_request() {
+  const bool takes_turns = fetch_.kind == LogFetch::Kind::kRepair && !fetch_.receives_snapshot;
+  const Duration longest = kFetchTimeouts * options_.election_timeout;
+  const Duration waited = std::min(context_.now - fetch_.asked_at, longest) / (takes_turns ? std::ssize(peers_) : 1);
+  fetch_.retry_at =
+      context_.now + 2 * options_.heartbeat_interval + std::clamp(fetch_.last_answer_time, waited, longest);
   send(fetch_.peer,
        FetchRequest{.id = fetch_.id, .prev = fetch_.prev, .position_after_gap = fetch_.position_after_gap});
 }

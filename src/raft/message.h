@@ -138,6 +138,9 @@ struct AppendReply {
 // A piece of a snapshot, sent by the leader or in response to a FetchRequest. Raft chooses the snapshot and the offset,
 // and the driver supplies the bytes.
 struct SnapshotChunk {
+  // The driver replaces this offset by the size of the snapshot, and supplies no bytes.
+  static constexpr uint64_t kEnd = UINT64_MAX;
+
   uint64_t fetch_id = 0;  // the id of the FetchRequest, or zero if the leader initiated the transfer
   SnapshotMetadata metadata;
   LogIndex commit;

@@ -37,6 +37,7 @@ struct Peer {
   };
   ReplicationMode mode = ReplicationMode::kProbe;
   bool probe_sent = false;
+  LogIndex probe_last;                   // the last entry that the probe carried
   LogIndex match;                        // the last entry that the peer has stored durably and that matches this log
   LogIndex next;                         // the next entry to send
   Ring<LogIndex> inflight_last_indexes;  // the last index of each unacknowledged append message
@@ -52,7 +53,10 @@ struct Peer {
   LogIndex last_sent_commit_index;
   uint64_t snapshot_offset = 0;  // bytes of `snapshot` that the peer has stored
   SnapshotMetadata snapshot;
-  Instant snapshot_sent_at{};
+  Instant chunk_sent_at;
+  Instant offset_question_at;  // when to ask next how much the peer has stored
+  Duration last_chunk_time{};
+  bool was_asked_for_offset = false;  // since the last chunk was sent
   bool chunk_in_flight = false;
 };
 

@@ -75,7 +75,7 @@ Instant Raft::next_deadline() const {
   if (role_ == Role::kLeader) {
     deadline = std::min({heartbeat_deadline_, transfer_deadline_, fetch_.retry_at});
   }
-  return std::min(deadline, forwarded_reads_deadline());
+  return forwarded_reads_.empty() ? deadline : std::min(deadline, read_retry_at_);
 }
 
 Status Raft::status() const {
@@ -119,7 +119,7 @@ void Raft::on(const Start&) {
 }
 
 void Raft::on(const Tick&) {
-  expire_forwarded_reads();
+  tick_forwarded_reads();
   tick_fetch();
   if (role_ == Role::kLeader) {
     tick_transfer();
@@ -142,7 +142,9 @@ void Raft::on(const Receive& input) {
 }
 
 void Raft::on(const WriteDone& input) {
+  const bool was_storing_vote = is_storing_vote();
   state_.on(input);
+  if (was_storing_vote && !is_storing_vote()) on_vote_stored();
   if (role_ == Role::kCandidate) count_votes();
   if (role_ == Role::kLeader) advance_commit();
   finish_catch_up_if_durable();
@@ -163,6 +165,18 @@ void Raft::on(const LinkUp& input) {
     send_appends(*peer);
   } else if (!identity_proven_ && !peer->hello_answered) {
     send(input.peer, Hello{.last = state_.log().last()});
+  }
+}
+
+void Raft::on(const FrameArriving& input) {
+  if (role_ == Role::kLeader) {
+    Peer* const peer = peers_.find_peer(input.peer);
+    if (peer != nullptr && peer->has_responded) peer->last_response_at = context_.now;
+  } else if (input.peer == leader_ && has_live_leader()) {
+    last_leader_contact_ = context_.now;
+    wait_for_leader();
+    // This acknowledges no entry and no round. It only keeps the leader from stepping down.
+    send(leader_, AppendReply{.ok = false});
   }
 }
 

@@ -11,6 +11,7 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 #include <vector>
 
 #include "base/ring.h"
@@ -31,6 +32,10 @@ struct LogFetch {
   Position prev;
   Position position_after_gap;  // for kRepair: the first known position after the hole
   Instant retry_at = kNever;
+  Instant asked_at;                            // when the present request was first sent
+  Duration last_answer_time{};                 // how long the one before took
+  bool receives_snapshot = false;              // `peer` is sending one, so no other may
+  std::optional<SnapshotReply> chunk_request;  // the latest, until it is overdue
   uint32_t attempts = 0;
 };
 
@@ -64,6 +69,11 @@ class Raft {
   [[nodiscard]] bool is_willing_to_lead() const { return willing_to_lead_; }
   // Returns how long a silent leader is waited for.
   [[nodiscard]] Duration leader_timeout() const { return leader_timeout_; }
+  // Returns how long this leader has recently needed to commit an entry, up to a few election timeouts. Whoever waits
+  // for a disk adds a multiple of it, so that a member is not taken for stuck while all are slow.
+  [[nodiscard]] Duration commit_time() const { return commit_time_; }
+  // The successor must store the last entries, and then its vote.
+  [[nodiscard]] Duration transfer_timeout() const { return options_.election_timeout + 2 * commit_time_; }
   // Returns the durable watermarks of all other members. The driver persists them along with the commit index.
   [[nodiscard]] std::vector<DurableWatermark> durable_watermarks() const { return peers_.durable_watermarks(); }
   // Returns true if this server is the leader and a peer is able to take over.
@@ -88,7 +98,6 @@ class Raft {
   struct ForwardedRead {
     uint64_t context = 0;
     ReadId id;
-    Instant deadline;
   };
 
   // ---- Inputs that concern several topics, and sending (raft.cc) ----
@@ -100,6 +109,7 @@ class Raft {
   void on(const WriteDone& input);
   void on(const LinkBroken& input);
   void on(const LinkUp& input);
+  void on(const FrameArriving& input);
   void on(const HoleFound& input);
   // Returns the reason for rejecting a message, or kNone. Defined in check.cc.
   [[nodiscard]] Refusal check(const Message& message) const;
@@ -127,6 +137,13 @@ class Raft {
   [[nodiscard]] bool can_campaign() const;
   void start_election_timer();
   void tick_election();
+  [[nodiscard]] bool is_storing_vote() const {
+    return !leader_.is_set() && vote_.candidate.is_set() && voted_at_ != kNever && !state_.is_vote_durable();
+  }
+  [[nodiscard]] bool awaits_late_votes() const;
+  void vote_for(Term term, NodeId candidate);
+  // Gives the election more time, in proportion to what this server's own disk has needed.
+  void on_vote_stored();
   void on(const WillingToLead& input);
   void on(const ElectionTimeoutSetting& input);
   void on_leader_link_broken(const LinkBroken& input);
@@ -149,6 +166,8 @@ class Raft {
   // that just collided.
   void retry_election_soon();
   void campaign(bool transfer);
+  // Asks the peers that have not answered yet.
+  void request_votes();
   void become_leader();
   void stop_leading();
   // Returns true if this server and the peers accepted by counts(peer) form a quorum.
@@ -180,6 +199,7 @@ class Raft {
   // round does not prove current leadership (docs/internals/faults.md, N1).
   void broadcast_heartbeat();
   void advance_commit();
+  void measure_commit_time();
   [[nodiscard]] size_t window_size(const Peer& peer) const;
   // Grows the peer's window by one message for each full window that it acknowledged.
   void grow_window(Peer& peer) const;
@@ -196,11 +216,6 @@ class Raft {
 
   // ---- Reads and the clock lease (read_index.cc) ----
 
-  [[nodiscard]] Instant forwarded_reads_deadline() const {
-    Instant deadline = kNever;
-    for (const ForwardedRead& read : forwarded_reads_) deadline = std::min(deadline, read.deadline);
-    return deadline;
-  }
   void on(const Read& input);
   void handle(const Header& header, const ReadRequest& request);
   void handle(const Header& header, const ReadReply& reply);
@@ -209,7 +224,7 @@ class Raft {
   void finish_reads();
   void fail_reads(Refusal refusal);
   void fail_forwarded_reads();
-  void expire_forwarded_reads();
+  void tick_forwarded_reads();
   void on(const ClockLeaseSetting& input);
   // Gives up the clock lease for the rest of the term.
   void forfeit_clock_lease() { clock_lease_forfeited_ = true; }
@@ -220,6 +235,8 @@ class Raft {
   void add_read(PendingRead read);
   // Starts one heartbeat round for all waiting reads.
   void start_read_round();
+  // Lets the waiting reads use the heartbeat round that has started in this step.
+  void add_reads_to_round();
 
   // ---- Leadership transfer (leadership_transfer.cc) ----
 
@@ -260,6 +277,7 @@ class Raft {
   // Requests the entries of the first gap from the next peer in turn. Any peer that has the position after the gap can
   // serve them, because its log has the same prefix (Log Matching).
   void start_repair();
+  void ask_next_peer();
   void postpone_repair();
   // Records that a peer rejected a vote because its log, which ends at `last`, is ahead.
   void consider_catch_up_source(NodeId peer, Position last);
@@ -272,16 +290,18 @@ class Raft {
   void start_catch_up();
   // Requests more entries, or campaigns if the target has been reached.
   void continue_catch_up();
-  // Gives the peer more time while it is sending a snapshot.
-  void extend_fetch_deadline();
+  void request_chunk(const ChunkStored& stored);
   void stop_fetch();
+  // Sends a request with a new id, which voids the answers to earlier ones.
   void send_fetch_request();
+  void repeat_fetch_request();
 
   // ---- Sending and receiving snapshots (snapshot_transfer.cc) ----
 
   // Sends the next chunk. Only one chunk is in flight, so that bulk data does not delay commits. A transfer keeps its
   // snapshot while that file is retained, because restarting with every newer snapshot might never finish.
   void send_chunk(Peer& peer);
+  void ask_for_offset_if_due(Peer& peer);
   // Sends a chunk to a peer that is fetching compacted entries.
   void send_requested_chunk(const Header& header, uint64_t fetch_id, const SnapshotMetadata& metadata, uint64_t offset);
   void handle(const Header& header, const SnapshotReply& reply);
@@ -324,12 +344,18 @@ class Raft {
   Instant no_vote_after_restart_until_ = Instant::min();  // covers promises made before a restart
   Instant promised_not_to_vote_until_ = Instant::min();
   Term promised_term_;
+  Instant voted_at_ = kNever;
+  Instant vote_stored_at_;
   Term campaign_term_;
   bool campaign_is_transfer_ = false;
 
   // The leader's side of replication.
   LogIndex first_index_of_term_;
   Instant heartbeat_deadline_ = kNever;
+  Instant quorum_due_at_;  // a new leader does not step down before this time
+  LogIndex timed_index_;   // the entry whose commit is being timed, or zero
+  Instant timed_since_;
+  Duration commit_time_{};
   Instant pace_checked_at_{};
   LogIndex commit_at_pace_check_;
   ReadId heartbeat_round_;                       // the newest heartbeat round
@@ -342,7 +368,8 @@ class Raft {
 
   // Reads and the clock lease.
   Ring<PendingRead> pending_reads_;  // empty unless this server is the leader
-  std::vector<ForwardedRead> forwarded_reads_;
+  std::vector<ForwardedRead> forwarded_reads_;  // oldest first
+  Instant read_retry_at_;
   ReadId last_read_id_;
   bool clock_lease_enabled_ = false;
   bool clock_lease_forfeited_ = false;

@@ -1,6 +1,7 @@
 // Linearizable reads without log entries (dissertation 6.4). The leader records its commit index and then confirms
 // its leadership with a heartbeat round that starts after the read arrived. Followers forward reads to the leader.
 #include <algorithm>
+#include <ranges>
 
 #include "base/assert.h"
 #include "base/mark.h"
@@ -27,10 +28,10 @@ void Raft::on(const Read& input) {
     context_.output->reads.push_back({.context = input.context, .refusal = Refusal::kOverloaded});
     return;
   }
-  // Every attempt gets a new id, so a late reply cannot satisfy a newer read (docs/internals/faults.md, N1).
+  if (forwarded_reads_.empty()) read_retry_at_ = context_.now + options_.election_timeout;
+  // Every read gets a new id, so a late reply cannot satisfy a newer one (docs/internals/faults.md, N1).
   ++last_read_id_;
-  forwarded_reads_.push_back(
-      {.context = input.context, .id = last_read_id_, .deadline = context_.now + options_.election_timeout});
+  forwarded_reads_.push_back({.context = input.context, .id = last_read_id_});
   send(leader_, ReadRequest{.id = last_read_id_});
 }
 
@@ -50,10 +51,15 @@ void Raft::handle(const Header& header, const ReadRequest& request) {
 void Raft::handle(const Header&, const ReadReply& reply) {
   auto found = std::ranges::find(forwarded_reads_, reply.id, &ForwardedRead::id);
   ASSERT(found != forwarded_reads_.end());  // guaranteed by MessageChecker
-  context_.output->reads.push_back({.context = found->context,
-                                    .refusal = reply.ok ? Refusal::kNone : Refusal::kLeaderChanged,
-                                    .index = reply.index});
-  forwarded_reads_.erase(found);
+  // The earlier reads had arrived before this request was first sent, so its reply confirms them too.
+  const auto answered = std::ranges::subrange(reply.ok ? forwarded_reads_.begin() : found, found + 1);
+  for (const ForwardedRead& read : answered) {
+    context_.output->reads.push_back({.context = read.context,
+                                      .refusal = reply.ok ? Refusal::kNone : Refusal::kLeaderChanged,
+                                      .index = reply.index});
+  }
+  forwarded_reads_.erase(answered.begin(), answered.end());
+  if (reply.ok) read_retry_at_ = context_.now + options_.election_timeout;
 }
 
 void Raft::start_reads_awaiting_commit() {
@@ -105,12 +111,10 @@ void Raft::fail_forwarded_reads() {
   forwarded_reads_.clear();
 }
 
-void Raft::expire_forwarded_reads() {
-  std::erase_if(forwarded_reads_, [this](const ForwardedRead& read) {
-    if (read.deadline > context_.now) return false;
-    context_.output->reads.push_back({.context = read.context, .refusal = Refusal::kTimedOut});
-    return true;
-  });
+void Raft::tick_forwarded_reads() {
+  if (forwarded_reads_.empty() || context_.now < read_retry_at_) return;
+  read_retry_at_ = context_.now + options_.election_timeout;
+  send(leader_, ReadRequest{.id = forwarded_reads_.back().id});
 }
 
 void Raft::on(const ClockLeaseSetting& input) {
@@ -162,12 +166,17 @@ void Raft::start_read_round() {
   // A leader does not know the true commit index until it has committed an entry in its term.
   if (state_.commit() < first_index_of_term_) return;
   broadcast_heartbeat();
+  add_reads_to_round();
+  finish_reads();
+}
+
+void Raft::add_reads_to_round() {
+  if (state_.commit() < first_index_of_term_) return;
   for (size_t i = 0; i < pending_reads_.size(); ++i) {
     if (pending_reads_[i].round.value() != 0) continue;
     pending_reads_[i].round = heartbeat_round_;
     pending_reads_[i].index = state_.commit();
   }
-  finish_reads();
 }
 
 }  // namespace conclave::raft

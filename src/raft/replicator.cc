@@ -10,6 +10,9 @@
 
 namespace conclave::raft {
 
+// In election timeouts. After a stall, a longer time would excuse a stuck disk for too long.
+constexpr int kCommitTimeMax = 3;
+
 void Raft::start_replication() {
   for (Peer& peer : peers_) {
     peer.mode = Peer::ReplicationMode::kProbe;
@@ -32,6 +35,8 @@ void Raft::start_replication() {
   heartbeat_round_ = ReadId();
   first_promise_round_ = ReadId();
   uncommitted_bytes_ = 0;
+  timed_index_ = LogIndex();
+  commit_time_ = {};
   // Entries from earlier terms can only be committed together with an entry of this term (dissertation 3.6.2).
   first_index_of_term_ = append_as_leader(EntryType::kNoop, {});
   broadcast_heartbeat();
@@ -44,7 +49,7 @@ void Raft::tick_heartbeat() {
     const Peer* peer = peers_.find_peer(id);
     return counts_as_voter(*peer, incarnation) && peer->last_response_at + options_.election_timeout > context_.now;
   });
-  if (!reached) {
+  if (!reached && context_.now >= quorum_due_at_) {
     // A leader that cannot reach a quorum steps down so that clients can find a working leader (dissertation 6.2).
     REACHED(leader_lost_quorum);
     become_follower(vote_.term, NodeId());
@@ -55,10 +60,11 @@ void Raft::tick_heartbeat() {
   transfer_if_disk_stalled();
   admit_caught_up_member();
   broadcast_heartbeat();
+  add_reads_to_round();
 }
 
 void Raft::check_pace() {
-  if (context_.now < pace_checked_at_ + options_.election_timeout / 2) return;
+  if (context_.now < pace_checked_at_ + options_.election_timeout / 2 + commit_time_) return;
   for (Peer& peer : peers_) {
     const bool keeps_up = peer.has_responded && context_.now < peer.last_response_at + options_.election_timeout &&
                           peer.match >= commit_at_pace_check_;
@@ -136,6 +142,8 @@ void Raft::handle(const Header& header, const AppendReply& reply) {
           *peer,
           {.node = peer->id, .boot = peer->boot, .incarnation = peer->incarnation, .term = vote_.term, .last = last});
     }
+    // The probe's entries may still await the peer's disk. If they were lost, it rejects the next heartbeat.
+    if (peer->mode == Peer::ReplicationMode::kProbe && peer->probe_sent) peer->next = peer->probe_last.next();
     if (peer->mode != Peer::ReplicationMode::kReplicate &&
         (peer->mode != Peer::ReplicationMode::kSnapshot || peer->match >= log_.start().index)) {
       peer->mode = Peer::ReplicationMode::kReplicate;
@@ -172,8 +180,8 @@ void Raft::handle(const Header& header, const AppendReply& reply) {
     peer->acks_in_window = 0;
     peer->mode = Peer::ReplicationMode::kProbe;
     peer->inflight_last_indexes.clear();
-  } else if (reply.rejected_prev_index != peer->next.prev()) {
-    return;  // a reply to an earlier probe
+  } else if (reply.rejected_prev_index != peer->next.prev() || reply.rejected_prev_index <= peer->match) {
+    return;  // a reply to an earlier probe, or one that leaves nothing to back up to
   }
   // Back up to the follower's hint, but never past the entries that are known to match.
   const Position agree =
@@ -189,6 +197,10 @@ LogIndex Raft::append_as_leader(EntryType type, SharedBytes payload) {
   ASSERT(role_ == Role::kLeader);
   const LogIndex index = log_.last_index().next();
   uncommitted_bytes_ += payload.size();
+  if (timed_index_ == LogIndex()) {
+    timed_index_ = index;
+    timed_since_ = context_.now;
+  }
   state_.append({.index = index, .term = vote_.term, .type = type, .payload = std::move(payload)});
   if (type == EntryType::kConfiguration) adopt_configuration(log_.entry(index));
   return index;
@@ -224,8 +236,10 @@ void Raft::send_appends(Peer& peer) {
     case Peer::ReplicationMode::kProbe: {
       if (peer.probe_sent) return;
       peer.probe_sent = true;
-      send_append(peer, log_.count_entries_within_limits(peer.next, options_.entries_per_message_max,
-                                                         options_.bytes_per_message_max));
+      const size_t count =
+          log_.count_entries_within_limits(peer.next, options_.entries_per_message_max, options_.bytes_per_message_max);
+      peer.probe_last = peer.next.prev() + count;
+      send_append(peer, count);
       break;
     }
     case Peer::ReplicationMode::kReplicate:
@@ -249,9 +263,8 @@ void Raft::broadcast_heartbeat() {
   round_start_times_[heartbeat_round_.value() % round_start_times_.size()] = context_.now;
   for (Peer& peer : peers_) {
     const size_t before = context_.output->messages.size();
-    if (peer.mode == Peer::ReplicationMode::kProbe) peer.probe_sent = false;
     if (peer.mode == Peer::ReplicationMode::kSnapshot) {
-      if (peer.snapshot_sent_at + options_.election_timeout <= context_.now) peer.chunk_in_flight = false;
+      ask_for_offset_if_due(peer);
       send_chunk(peer);
       // The peer's next entry is compacted, so the heartbeat refers to the start of the log.
       const LogIndex next = peer.next;
@@ -261,12 +274,8 @@ void Raft::broadcast_heartbeat() {
       continue;
     }
     send_appends(peer);
-    if (context_.output->messages.size() == before && peer.mode == Peer::ReplicationMode::kReplicate) {
-      send_append(peer, 0);
-    }
-    if (context_.output->messages.size() == before && peer.mode == Peer::ReplicationMode::kSnapshot) {
-      send_chunk(peer);
-    }
+    // A probe is repeated without its entries, so that the reply need not wait for a disk.
+    if (context_.output->messages.size() == before) send_append(peer, 0);
   }
 }
 
@@ -301,6 +310,7 @@ void Raft::advance_commit() {
     uncommitted_bytes_ -= log_.entry(at).payload.size();
   }
   state_.set_commit(index);
+  measure_commit_time();
   on_configuration_committed();
   if (role_ != Role::kLeader) return;
   for (Peer& peer : peers_) {
@@ -311,6 +321,17 @@ void Raft::advance_commit() {
   }
   start_reads_awaiting_commit();
   finish_transfer_if_caught_up();
+}
+
+void Raft::measure_commit_time() {
+  if (timed_index_ == LogIndex()) return;
+  // An entry that is still waiting counts too, so that sudden slowness shows at once.
+  const Duration took = std::min(context_.now - timed_since_, kCommitTimeMax * default_election_timeout_);
+  if (timed_index_ <= state_.commit()) {
+    timed_index_ = LogIndex();
+    commit_time_ -= commit_time_ / 4;
+  }
+  commit_time_ = std::max(commit_time_, took);
 }
 
 size_t Raft::window_size(const Peer& peer) const {

@@ -6,6 +6,9 @@
 
 namespace conclave::raft {
 
+// In election timeouts. It limits how long a lost chunk goes unnoticed after a stall.
+constexpr int kChunkTimeMax = 8;
+
 void Raft::send_chunk(Peer& peer) {
   if (peer.chunk_in_flight) return;
   const bool kept =
@@ -15,8 +18,23 @@ void Raft::send_chunk(Peer& peer) {
     peer.snapshot_offset = 0;
   }
   peer.chunk_in_flight = true;
-  peer.snapshot_sent_at = context_.now;
+  peer.chunk_sent_at = context_.now;
+  // By then the questions about the previous chunk have been answered, so their answers are not taken for a loss.
+  peer.offset_question_at = context_.now + options_.election_timeout + peer.last_chunk_time;
+  peer.was_asked_for_offset = false;
   send(peer.id, SnapshotChunk{.metadata = peer.snapshot, .commit = state_.commit(), .offset = peer.snapshot_offset});
+}
+
+// The question is an empty chunk. It travels behind the real one, so an unchanged offset shows that one to be lost.
+void Raft::ask_for_offset_if_due(Peer& peer) {
+  if (!peer.chunk_in_flight || context_.now < peer.offset_question_at) return;
+  if (peer.snapshot.last != state_.snapshot().last && peer.snapshot.last != state_.previous_snapshot().last) {
+    peer.chunk_in_flight = false;  // the file is gone, so the transfer starts again
+    return;
+  }
+  peer.offset_question_at = context_.now + options_.election_timeout;
+  peer.was_asked_for_offset = true;
+  send(peer.id, SnapshotChunk{.metadata = peer.snapshot, .commit = state_.commit(), .offset = SnapshotChunk::kEnd});
 }
 
 void Raft::send_requested_chunk(const Header& header, uint64_t fetch_id, const SnapshotMetadata& metadata,
@@ -41,6 +59,11 @@ void Raft::handle(const Header& header, const SnapshotReply& reply) {
   }
   peer->last_response_at = context_.now;
   peer->has_responded = true;
+  if (reply.installed || reply.offset != peer->snapshot_offset) {
+    peer->last_chunk_time = std::min(context_.now - peer->chunk_sent_at, kChunkTimeMax * options_.election_timeout);
+  } else if (!peer->was_asked_for_offset) {
+    return;  // answering a duplicate would double every later chunk
+  }
   peer->chunk_in_flight = false;
   if (reply.installed) {
     peer->match = std::max(peer->match, reply.last.index);
@@ -73,7 +96,10 @@ void Raft::handle(const Header& header, const SnapshotChunk& chunk) {
   if (chunk.fetch_id != 0) {
     // A server's term must be at least as high as every term in its log.
     if (header.term > vote_.term) become_follower(header.term, NodeId());
-    extend_fetch_deadline();
+    fetch_.peer = header.from;
+    // A leader goes on only with a transfer of its own.
+    fetch_.receives_snapshot = header.from != leader_;
+    fetch_.retry_at = std::max(fetch_.retry_at, context_.now + options_.election_timeout);
     context_.output->chunk = ChunkToStore{.from = header.from,
                                           .metadata = chunk.metadata,
                                           .offset = chunk.offset,
@@ -110,8 +136,7 @@ void Raft::on(const ChunkStored& input) {
     return;
   }
   if (!installed) {
-    extend_fetch_deadline();
-    send(input.from, SnapshotReply{.fetch_id = fetch_.id, .last = input.metadata.last, .offset = input.offset});
+    request_chunk(input);
   } else if (fetch_.kind == LogFetch::Kind::kRepair) {
     REACHED(repaired_by_snapshot);
     start_repair();

@@ -60,8 +60,6 @@ std::string_view to_string(Refusal refusal) {
       return "bad transferee";
     case Refusal::kLeaderChanged:
       return "leader changed";
-    case Refusal::kTimedOut:
-      return "timed out";
     case Refusal::kWrongGroup:
       return "wrong group";
     case Refusal::kWrongReceiver:

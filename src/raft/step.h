@@ -55,7 +55,8 @@ struct ProposeMembership {
 };
 
 // Requests a read index for linearizable reads. The ReadResult with the same context gives the index that must be
-// applied before the reads are served. One request covers any number of reads that arrived earlier.
+// applied before the reads are served. One request covers any number of reads that arrived earlier. It has no
+// deadline, and fails only if the leader changes or has too many.
 struct Read {
   uint64_t context = 0;
   // Forces a heartbeat round even if the leader holds a clock lease.
@@ -72,6 +73,11 @@ struct LinkBroken {
   NodeId peer;
 };
 struct LinkUp {
+  NodeId peer;
+};
+
+// A hint that a frame from the peer is still arriving, so that its heartbeats or replies may be queued behind it.
+struct FrameArriving {
   NodeId peer;
 };
 
@@ -120,8 +126,8 @@ struct WillingToLead {
 };
 
 using Input = std::variant<Start, Tick, Receive, WriteDone, Propose, ProposeMembership, Read, Transfer, LinkBroken,
-                           LinkUp, Compact, SnapshotUnreadable, ChunkStored, HoleFound, ClockLeaseSetting,
-                           ElectionTimeoutSetting, WillingToLead>;
+                           LinkUp, FrameArriving, Compact, SnapshotUnreadable, ChunkStored, HoleFound,
+                           ClockLeaseSetting, ElectionTimeoutSetting, WillingToLead>;
 
 // ---- Outputs ----
 
@@ -137,7 +143,6 @@ enum class Refusal : uint8_t {
   kNotCaughtUp,    // a new voter has not caught up with the log
   kBadTransferee,  // the target is not a reachable, willing voter
   kLeaderChanged,  // the leader changed while a read was pending
-  kTimedOut,       // a read was pending for an election timeout
   // Reasons for rejecting a message. A rejected message has no effect.
   kWrongGroup,
   kWrongReceiver,

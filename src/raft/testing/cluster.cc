@@ -113,6 +113,7 @@ void Cluster::finish_step(Server& stepped) {
       // Fill in the chunk's bytes, as the real driver does.
       static const std::string bytes(kSnapshotBytes, 's');
       chunk->total = kSnapshotBytes;
+      chunk->offset = std::min(chunk->offset, chunk->total);
       chunk->bytes = ByteView(bytes).substr(chunk->offset, kChunkBytes);
     }
     if (outgoing.after.value() == 0) {
