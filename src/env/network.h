@@ -1,5 +1,6 @@
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <string>
 
@@ -15,12 +16,16 @@ enum class Lane : uint8_t {
   kBulk,       // snapshots and repair
 };
 
+inline constexpr std::chrono::milliseconds kFrameArrivingInterval{100};
+
 // Receives events from the links to peers. The callbacks run on the replica's thread.
 class NetworkReceiver {
  public:
   virtual ~NetworkReceiver() = default;
   // Delivers a complete frame. The sender is authenticated, but the content is not trusted.
   virtual void on_frame(NodeId from, ByteView frame) = 0;
+  // Called at most once per kFrameArrivingInterval, while bytes keep arriving but complete no frame.
+  virtual void on_frame_arriving(NodeId /*from*/) {}
   // Called when a link to the peer is established or reestablished.
   virtual void on_link_up(NodeId peer) = 0;
   // Called when the link to the peer breaks. The peer may still be running.

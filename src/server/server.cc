@@ -94,6 +94,7 @@ class ServerProcess final : public Server,
  private:
   // env::NetworkReceiver
   void on_frame(NodeId from, ByteView frame) override;
+  void on_frame_arriving(NodeId from) override;
   void on_link_up(NodeId peer) override;
   void on_link_broken(NodeId peer) override;
   // node::ReplicaHost
@@ -607,6 +608,12 @@ void ServerProcess::on_frame(NodeId from, ByteView frame) {
   } else {
     formation_->on_replica_frame(from, frame);
   }
+}
+
+void ServerProcess::on_frame_arriving(NodeId from) {
+  if (replica_ == nullptr || formation_->core().generation().is_other_generation(from)) return;
+  status_exchange_->record_contact(loop_.now(), from);
+  replica_->on_frame_arriving(loop_.now(), from);
 }
 
 void ServerProcess::on_link_up(NodeId peer) {

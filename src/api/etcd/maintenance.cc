@@ -280,7 +280,7 @@ class MoveLeaderCall final : public UnaryCall, public TimerTarget, public RoleLi
         fail(ErrorId::kBadTransferee);
         return;
     }
-    const Duration transfer_timeout = kTransferElectionTimeouts * context().replica().raft().options().election_timeout;
+    const Duration transfer_timeout = kTransferElectionTimeouts * context().replica().raft().transfer_timeout();
     if (is_open()) context().timers().set(*this, now + transfer_timeout);
   }
   void on_role_changed() override {

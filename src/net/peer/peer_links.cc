@@ -18,7 +18,6 @@ namespace {
 // A cluster has at most 16 members; the rest is room for dead connections and unknown clients. At the limit, the oldest
 // link without a hello is evicted, so silent connections cannot lock members out.
 constexpr size_t kIncomingLinksMax = 64;
-constexpr Duration kHelloTimeout = std::chrono::seconds(2);
 constexpr Duration kAckTimeout = std::chrono::seconds(3);
 // A refused link is read only this far for its greeting.
 constexpr size_t kGreetingBytesMax = 1024;
@@ -64,6 +63,7 @@ class PeerReader final : public TcpEvents {
   size_t greeting_bytes_ = 0;
   NodeId from_;
   BootNumber boot_;
+  Instant last_reported_at_;  // when the receiver last learned of a frame, or of part of one
   TimerId timer_ = 0;
   bool handshake_done_ = false;  // the handshake is done
   bool closed_ = false;
@@ -174,7 +174,7 @@ PeerReader::PeerReader(TcpPeerLinks& links, std::unique_ptr<TcpSocket> socket)
     : links_(links), socket_(std::move(socket)) {
   socket_->set_events(*this);
   socket_->set_ack_timeout(kAckTimeout);
-  timer_ = links_.loop().call_at(links_.loop().now() + kHelloTimeout, [this] {
+  timer_ = links_.loop().call_at(links_.loop().now() + kPeerHandshakeTimeoutMax, [this] {
     timer_ = 0;
     if (!closed_) links_.count_timeout();
     close();
@@ -210,14 +210,18 @@ void PeerReader::on_bytes(ByteView bytes) {
   if (!from_.is_set()) return;
   links_.count_received(from_, bytes.size());
   frame_reader_.feed(bytes);
+  const Instant now = links_.loop().now();
   while (!closed_) {
     PeerFrame frame;
     switch (frame_reader_.next(frame)) {
       case PeerFrameReader::Next::kFrame:
+        last_reported_at_ = now;
         links_.receiver().on_frame(from_, frame.payload);
         break;
       case PeerFrameReader::Next::kNeedMoreInput:
-        return;
+        if (bytes.empty() || now < last_reported_at_ + env::kFrameArrivingInterval) return;
+        last_reported_at_ = now;
+        return links_.receiver().on_frame_arriving(from_);
       case PeerFrameReader::Next::kBad:
         REACHED(net_peer_frame_corrupt);
         links_.count_corruption(from_);

@@ -618,7 +618,7 @@ TEST_F(PeerLinksTest, SilentConnectionsCannotLockMembersOut) {
   configure_peers(2, {1});
   EXPECT_TRUE(run_until([&] { return is_established(2, 1); }));
   EXPECT_EQ(one.links->port_counts().evicted, 17U);
-  pass(seconds(3));
+  pass(seconds(9));
   EXPECT_TRUE(
       run_until([&] { return std::ranges::all_of(silent, [](const auto& peer) { return peer->is_closed(); }); }));
   EXPECT_EQ(one.links->port_counts().timeouts, 63U);

@@ -22,7 +22,6 @@ constexpr Duration kBackoffMax = std::chrono::seconds(1);
 constexpr Duration kRefusedBackoff = std::chrono::seconds(5);
 // How often that backoff looks for a greeting, which ends it.
 constexpr Duration kGreetingPollInterval = kBackoffMax / 2;
-constexpr Duration kPeerConnectTimeout = std::chrono::seconds(2);
 // The connect timeout is extended up to this many times during a DNS lookup, which a dead name server can slow down.
 constexpr int kTimeoutExtensionsMax = 15;
 // Drop a silent link early. After a partition heals, reconnecting is much faster than TCP's retransmission backoff.
@@ -110,13 +109,16 @@ void PeerSender::connect() {
   const Address to = current_address();
   socket_ =
       tls_ ? connect_tls(loop_, *this, to.host, to.port, tls_, "") : TcpSocket::connect(loop_, *this, to.host, to.port);
-  set_timer(kPeerConnectTimeout, &PeerSender::on_connect_timeout);
+  set_timer(connect_timeout_, &PeerSender::on_connect_timeout);
 }
 
 void PeerSender::on_connect_timeout() {
   const bool is_resolving = phase_ == Phase::kConnecting && socket_->is_resolving();
   if (is_resolving && ++timeout_extensions_ < kTimeoutExtensionsMax)
     return set_timer(kPeerConnectTimeout, &PeerSender::on_connect_timeout);
+  // Attempts across a partition stay short, so that its end is noticed soon.
+  const bool is_connected = !socket_->remote().empty();
+  connect_timeout_ = is_connected ? std::min(2 * connect_timeout_, kPeerHandshakeTimeoutMax) : kPeerConnectTimeout;
   link_state_.connect_error = is_resolving ? CloseReason::kNameNotFound : CloseReason::kUnreachable;
   reconnect_after(next_backoff());
 }
@@ -172,6 +174,7 @@ void PeerSender::on_peer_hello(const PeerHello& hello) {
   finish_check(hello.boot == peer_boot_);
   phase_ = Phase::kEstablished;
   peer_boot_ = hello.boot;
+  connect_timeout_ = kPeerConnectTimeout;
   backoff_ = Duration::zero();
   link_just_broke_ = false;
   writable_ = true;

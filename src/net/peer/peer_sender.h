@@ -15,6 +15,10 @@
 
 namespace conclave::net {
 
+// A connection attempt gets the first time. That doubles while attempts connect but do not finish their handshake.
+inline constexpr Duration kPeerConnectTimeout = std::chrono::seconds(2);
+inline constexpr Duration kPeerHandshakeTimeoutMax = std::chrono::seconds(8);
+
 class PeerSender final : public TcpEvents {
  public:
   // This server's identity, as sent in the hello.
@@ -96,6 +100,7 @@ class PeerSender final : public TcpEvents {
   BootNumber peer_boot_;          // valid while the link is established
   TimerId timer_ = 0;             // either the backoff or the connect timeout
   int timeout_extensions_ = 0;    // how often the connect timeout was extended for a slow DNS lookup
+  Duration connect_timeout_ = kPeerConnectTimeout;
   Duration backoff_{};
   Instant refused_until_{};
   BootNumber contested_boot_;     // the last newer boot for which the peer's address was dialled again

@@ -47,6 +47,10 @@ struct ForwardRequest {
   std::vector<ByteView> commands;
 };
 
+// A ForwardRequest whose `first` is this plus a serial number only asks which command the leader expects. Every
+// release answers it, because it looks like a request after a gap.
+inline constexpr uint64_t kForwardQuestionBase = uint64_t{1} << 62;
+
 // Sent only if the leader did not accept some commands of a ForwardRequest.
 struct ForwardReply {
   GroupId group;
@@ -54,6 +58,7 @@ struct ForwardReply {
   BootNumber boot;    // the requester's boot
   uint64_t next = 0;  // the sequence number that the leader expects; all lower ones were accepted or refused
   // The range of commands refused due to overload or a full disk. The leader will never accept these numbers.
+  // If it is empty, it starts at the request's `first`, or at zero if the leader is of release 0.4 or older.
   uint64_t first_refused_sequence = 0;
   uint64_t refused_count = 0;
   bool no_space = false;  // true if the reason is a full disk

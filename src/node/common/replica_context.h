@@ -94,7 +94,7 @@ struct ReplicaOptions {
   size_t changes_pending_max = 16;
   // The default is the same as in etcd: 5 s plus two election timeouts.
   Duration request_timeout = std::chrono::seconds(7);
-  // A forwarded command that has not been applied after this time is resent with the same sequence number.
+  // The leader is asked again about a forwarded request that has had no answer for this time.
   Duration forward_retry_interval = std::chrono::milliseconds(500);
   // The limit on entries applied, and on commands proposed, per turn. This many small entries take about 2 ms.
   uint32_t entries_per_turn = 2048;

@@ -116,6 +116,7 @@ void Snapshotter::on(Instant now, ChunkRead& result) {
   auto& chunk = std::get<raft::SnapshotChunk>(message.body);
   chunk.bytes = result.bytes;
   chunk.total = result.total;
+  chunk.offset = std::min(chunk.offset, chunk.total);
   std::string frame(1, static_cast<char>(FrameKind::kConsensus));
   raft::encode(message, frame);
   host_.send(message.header.to, env::Lane::kBulk, std::move(frame));

@@ -118,8 +118,8 @@ int64_t LeaseManager::renew_or_query(Instant now, LeaseId lease, bool is_renewal
     const bool has_checkpoint = state_.keyspace().system_record(checkpoint_key(lease)) != nullptr;
     if (!has_checkpoint && !checkpoints_.is_in_flight(lease)) return info->ttl_ms;
     REACHED(long_lease_renewed);
-    // Propose the erasure even if no checkpoint exists yet, because a proposal in flight may still write one.
-    (void)propose_checkpoint(now, lease, std::nullopt);
+    // If every retry proposed an erasure, one would always be in flight on a slow cluster.
+    if (!checkpoints_.is_in_flight(lease)) (void)propose_checkpoint(now, lease, std::nullopt);
     return kRenewalPending;
   }
   const auto left = lease_clock_.remaining_ms(lease, now);

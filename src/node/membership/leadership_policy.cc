@@ -135,7 +135,8 @@ void LeadershipPolicy::schedule_transfer(Instant now) {
   const int timeouts =
       has_willing_peer() ? kTransferRetryElectionTimeouts
                          : kTransferBackoffElectionTimeouts * (1 << std::min(transfer_attempts_, kBackoffDoublingsMax));
-  transfer_at_ = now + timeouts * options_.raft.election_timeout;
+  // Writes wait during an attempt, so the pause after it must grow as the attempt does.
+  transfer_at_ = now + timeouts * options_.raft.election_timeout + 4 * raft_.commit_time();
   ++transfer_attempts_;
 }
 

@@ -95,7 +95,8 @@ bool QuorumRule::has_stored(NodeId member, const QuorumProbe& probe) const {
 
 bool QuorumRule::is_overdue(Instant now, const QuorumProbe& probe) const {
   // The refusal must arrive before the request times out.
-  const Duration patience = std::min(kProbeTimeouts * raft_.options().election_timeout, options_.request_timeout / 2);
+  const Duration usual = std::min(kProbeTimeouts * raft_.options().election_timeout, options_.request_timeout / 2);
+  const Duration patience = std::clamp(3 * raft_.commit_time(), usual, options_.request_timeout * 3 / 4);
   return is_written(probe) && now >= probe.written_at + patience;
 }
 

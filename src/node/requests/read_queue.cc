@@ -89,12 +89,13 @@ void ReadQueue::on(Instant now, NodeId, const KeepAliveReply& frame) {
   std::vector<LeaseRequest> waiting = std::move(found->second.keep_alives);
   forwarded_keep_alives_.erase(found);
   if (!frame.ok || frame.ttl_ms.size() != lease_count(waiting)) {
+    std::erase_if(waiting, std::mem_fn(&LeaseRequest::has_timed_out));
     for (LeaseRequest& request : waiting) retry_later(now, std::move(request));
     return;
   }
   std::span<const int64_t> ttl_ms(frame.ttl_ms);
   for (const LeaseRequest& request : waiting) {
-    respond(request, ttl_ms.first(request.leases.size()));
+    if (!request.has_timed_out) respond(request, ttl_ms.first(request.leases.size()));
     ttl_ms = ttl_ms.subspan(request.leases.size());
   }
 }
@@ -104,7 +105,7 @@ void ReadQueue::on_read_result(Instant now, const raft::ReadResult& result) {
   if (node.empty()) return;
   ReadIndexRound& round = node.mapped();
   if (result.refusal != raft::Refusal::kNone) {
-    // The leader changed or did not respond. Retry in a new round.
+    // The leader changed or is overloaded. Retry in a new round.
     for (LeaseRequest& request : round.keep_alives) retry_later(now, std::move(request));
     failed_reads_.insert(failed_reads_.end(), round.reads.begin(), round.reads.end());
     schedule_retry(now + kRoundRetryDelay);
@@ -194,21 +195,42 @@ void ReadQueue::serve_ready_reads() {
   serve_up_to(reads_awaiting_revision_, state_.keyspace().revision(), count);
 }
 
-void ReadQueue::expire(Instant now) {
-  // Requeue forwarded keep-alives that got no reply. Do this first so that they can time out below. Otherwise, if the
-  // leader's replies are lost, it would receive retries forever and the leases would never expire.
+std::vector<ReadQueue::LeaseRequest> ReadQueue::follow_up_forwarded(Instant now) {
+  std::vector<LeaseRequest> late;
   for (auto at = forwarded_keep_alives_.begin(); at != forwarded_keep_alives_.end();) {
-    if (at->second.deadline > now && at->second.term == raft_.term()) {
-      ++at;
-      continue;
+    ForwardedKeepAlives& forwarded = at->second;
+    bool is_awaited = false;
+    for (LeaseRequest& request : forwarded.keep_alives) {
+      if (request.has_timed_out) continue;
+      if (request.deadline <= now) {
+        late.push_back(request);
+        request.has_timed_out = true;
+      } else if (forwarded.term != raft_.term()) {
+        new_keep_alives_.push_back(std::move(request));
+      } else {
+        is_awaited = true;
+      }
     }
-    std::vector<LeaseRequest>& waiting = at->second.keep_alives;
-    std::ranges::move(waiting, std::back_inserter(new_keep_alives_));
-    at = forwarded_keep_alives_.erase(at);
+    // The repeats must end with the requests. Otherwise, if the leader's replies are lost, no lease would expire.
+    if (is_awaited && raft_.leader().is_set() && now >= forwarded.sent_at + forwarded.pause)
+      send_to_leader(now, forwarded);
+    at = is_awaited ? std::next(at) : forwarded_keep_alives_.erase(at);
   }
+  return late;
+}
+
+// Every copy is the same frame, so the reply to any of them renews only what the first one named. The consensus lane
+// lets it overtake forwarded writes.
+void ReadQueue::send_to_leader(Instant now, ForwardedKeepAlives& forwarded) {
+  forwarded.sent_at = now;
+  forwarded.pause += options_.forward_retry_interval;
+  host_.send(raft_.leader(), env::Lane::kConsensus, forwarded.frame);
+}
+
+void ReadQueue::expire(Instant now) {
   // Dequeue first, because the callbacks may submit new requests.
   std::vector<WaitingRead> late_reads;
-  std::vector<LeaseRequest> late_keep_alives;
+  std::vector<LeaseRequest> late_keep_alives = follow_up_forwarded(now);
   const auto take_late = [now](auto& all, auto& late, auto&& waiting_of) {
     std::erase_if(all, [&](const auto& element) {
       if (waiting_of(element).deadline > now) return false;
@@ -223,8 +245,14 @@ void ReadQueue::expire(Instant now) {
   take_late(reads_awaiting_revision_, late_reads, second);
   take_late(new_keep_alives_, late_keep_alives, std::identity{});
   take_late(failed_keep_alives_, late_keep_alives, std::identity{});
+  for (auto& [id, round] : rounds_) {
+    take_late(round.reads, late_reads, std::identity{});
+    take_late(round.keep_alives, late_keep_alives, std::identity{});
+  }
   for (auto& [index, unknown] : unknown_lease_requests_)
     take_late(unknown.keep_alives, late_keep_alives, std::identity{});
+  // A removed server expires everything, but a peer's request has no client here.
+  std::erase_if(late_keep_alives, [](const LeaseRequest& request) { return request.from.is_set(); });
   pending_keep_alive_count_ -= lease_count(late_keep_alives);
   time_out_reads(now, late_reads);
   for (const LeaseRequest& late : late_keep_alives) {
@@ -300,8 +328,7 @@ void ReadQueue::forward_keep_alives(Instant now) {
                     .boot = options_.raft.boot,
                     .id = ++last_frame_id_,
                     .is_renewal = at->is_renewal};
-    ForwardedKeepAlives waiting{
-        .keep_alives = {}, .term = status.term, .deadline = now + options_.forward_retry_interval};
+    ForwardedKeepAlives waiting{.keep_alives = {}, .term = status.term};
     for (; at != all.end() && at->is_renewal == frame.is_renewal; ++at) {
       if (frame.leases.size() + at->leases.size() > kKeepAliveLeasesMax) break;
       if (at->from.is_set()) {
@@ -312,7 +339,8 @@ void ReadQueue::forward_keep_alives(Instant now) {
       waiting.keep_alives.push_back(std::move(*at));
     }
     if (frame.leases.empty()) continue;
-    host_.send(status.leader, env::Lane::kForward, encode(frame));
+    waiting.frame = encode(frame);
+    send_to_leader(now, waiting);
     forwarded_keep_alives_.emplace(frame.id, std::move(waiting));
   }
 }

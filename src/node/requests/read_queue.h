@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <map>
 #include <span>
+#include <string>
 #include <vector>
 
 #include "node/common/applied_state.h"
@@ -67,6 +68,7 @@ class ReadQueue {
     bool is_renewal = true;  // false to only query the remaining time
     std::vector<LeaseId> leases;
     std::vector<int64_t> ttl_ms;  // the result for each lease, filled in by the leader
+    bool has_timed_out = false;   // a forwarded request then only keeps its place in the frame
   };
   // The requests that one read-index round confirms.
   struct ReadIndexRound {
@@ -82,7 +84,9 @@ class ReadQueue {
   struct ForwardedKeepAlives {
     std::vector<LeaseRequest> keep_alives;
     Term term;
-    Instant deadline;
+    std::string frame;
+    Duration pause{};  // before the next repeat
+    Instant sent_at;
   };
 
   bool admit_read(RequestId request_id);
@@ -93,6 +97,9 @@ class ReadQueue {
   [[nodiscard]] bool holds_back_keep_alives(Instant now) const;
   // Forwards the new keep-alives to the leader in as few frames as possible.
   void forward_keep_alives(Instant now);
+  void send_to_leader(Instant now, ForwardedKeepAlives& forwarded);
+  // Repeats the frames that have had no reply, and returns their requests that have just timed out.
+  std::vector<LeaseRequest> follow_up_forwarded(Instant now);
   // Renews or queries each lease and stores the results. Returns false if a renewal cannot be acknowledged yet.
   bool renew_or_query_leases(Instant now, LeaseRequest& request);
   void respond(const LeaseRequest& request, std::span<const int64_t> ttl_ms);

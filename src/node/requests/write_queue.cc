@@ -108,15 +108,11 @@ void WriteQueue::flush(Instant now) {
   if (forward_retry_at_ <= now) {
     forward_retry_at_ = kNever;
     if (!forwarded_requests_.empty() && !driver_.is_leader() && forward_term_ == status.term) {
-      const uint64_t oldest = forwarded_requests_.next(0);
-      if (status.leader.is_set() && oldest < sequence_at_timer_start_) {
-        REACHED(forward_sent_again);
-        resend(now, oldest);
-      } else {
-        // The pending writes are recent, or the leader is out of contact. Keep the retry timer running: the leader may
-        // return in the same term, and a full queue may block the new writes that would reveal a lost write to it.
-        start_retry_timer(now);
-      }
+      if (status.leader.is_set() && forwarded_requests_.next(0) < sequence_at_timer_start_)
+        send_frame(kForwardQuestionBase + ++last_question_, {ByteView()});
+      // The timer also runs while the leader is out of contact. It may return in the same term, and a full queue may
+      // block the new writes that would reveal a lost write to it.
+      start_retry_timer(now);
     }
   }
   for (const WriteLane lane : {WriteLane::kRelease, WriteLane::kWrite, WriteLane::kBulk}) {
@@ -147,12 +143,21 @@ void WriteQueue::on(Instant now, NodeId, const ForwardReply& frame) {
     const uint64_t request = forwarded_requests_.at(at);
     if (writes_.at(request).request_id == 0) erase(request);
   }
-  // The write that the leader expects was lost, so resend it unless a recent resend covers it. The leader also replies
-  // to every duplicate frame, so resending on each reply would multiply the traffic.
-  if (frame.next > sequence_at_last_resend_ && forwarded_requests_.find(frame.next) != nullptr &&
-      raft_.leader().is_set() && !driver_.is_leader() && raft_.term() == forward_term_) {
+  if (shows_loss(frame) && raft_.leader().is_set() && !driver_.is_leader() && raft_.term() == forward_term_) {
+    REACHED(forward_sent_again);
     resend(now, frame.next);
   }
+}
+
+// Frames stay in order, so the write that the leader expects is lost if the reply answers a frame that left after it.
+bool WriteQueue::shows_loss(const ForwardReply& frame) {
+  if (frame.refused_count > 0 || forwarded_requests_.find(frame.next) == nullptr) return false;
+  const uint64_t answered = frame.first_refused_sequence;
+  if (answered != 0 && answered < kForwardQuestionBase)
+    return answered > frame.next && answered >= sequence_at_last_resend_;
+  // An older leader does not say what it answers, which may cost a needless copy.
+  const uint64_t question = answered == 0 ? last_question_ : answered - kForwardQuestionBase;
+  return question > writes_.at(forwarded_requests_.at(frame.next)).last_question_before;
 }
 
 void WriteQueue::on_applied(Instant now, const keyspace::Reply& reply) {
@@ -319,7 +324,8 @@ void WriteQueue::send_forwarded(Instant now, uint64_t from) {
   };
   for (uint64_t at = forwarded_requests_.next(from); at != SequenceMap<uint64_t>::kNone;
        at = forwarded_requests_.next(at + 1)) {
-    const PendingWrite& write = writes_.at(forwarded_requests_.at(at));
+    PendingWrite& write = writes_.at(forwarded_requests_.at(at));
+    write.last_question_before = last_question_;
     const ByteView command = write.command.view();
     const bool follows = !commands.empty() && at == first + commands.size() && write.lane == lane;
     if (!follows || commands.size() >= kForwardCommandsMax || bytes + command.size() > kForwardFrameBytesMax) {

@@ -52,6 +52,7 @@ class WriteQueue {
     SessionId session;
     Term term;                      // the term in which the write was proposed or forwarded; zero while it is queued
     uint64_t forward_sequence = 0;  // the forwarding sequence number, or zero
+    uint64_t last_question_before = 0;  // the last question that left before the write's latest copy
   };
 
   struct Lane {
@@ -73,6 +74,7 @@ class WriteQueue {
   std::optional<size_t> propose_batch(Instant now, WriteLane lane, size_t count);
   void refuse_unsent(WriteLane lane, size_t count, RequestRefusal refusal);
   void forward(Instant now, WriteLane lane);
+  [[nodiscard]] bool shows_loss(const ForwardReply& frame);
   void resend(Instant now, uint64_t from);
   // Sends all pending forwarded writes from sequence number `from` on. Each frame holds writes of one lane, because the
   // leader applies one lane's limits to the whole frame.
@@ -102,6 +104,7 @@ class WriteQueue {
   uint64_t next_sequence_ = 1;
   SequenceMap<uint64_t> forwarded_requests_;  // maps sequence numbers to request numbers
   uint64_t sequence_at_last_resend_ = 0;
+  uint64_t last_question_ = 0;  // see kForwardQuestionBase
   Instant forward_retry_at_ = kNever;
   uint64_t sequence_at_timer_start_ = 0;
 };

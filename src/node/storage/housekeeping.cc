@@ -198,7 +198,7 @@ Result<bool> Housekeeping::step(ResumeTransferTask& task, std::vector<StorageRes
 Status Housekeeping::store_chunk(const ChunkStoreJob& job, std::vector<StorageResult>& results) {
   IncomingSnapshot& receiving = incoming_snapshots_[job.group];
   wal::SnapshotReceiver& receiver = *receiving.receiver;
-  if (job.offset == receiver.offset()) {
+  if (job.offset == receiver.offset() && !job.bytes.empty()) {
     if (const Status appended = receiver.append(job.offset, job.bytes); !appended) {
       if (appended.error().code == ErrorCode::kNoSpace) {
         REACHED(storage_transfer_without_space);
