@@ -85,6 +85,7 @@ struct RoundTripMetrics {
   static constexpr Duration kFirstBucketBound = std::chrono::microseconds(100);
   NodeId peer;
   Duration latest{};
+  Duration lasting{};  // the shorter of the last two, which one slow moment does not raise
   std::array<uint64_t, kBucketBoundCount + 1> counts{};
   Duration sum{};
 

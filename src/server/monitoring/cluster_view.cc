@@ -60,6 +60,8 @@ class ViewBuilder {
       known.is_log_full = inputs_.is_log_full;
       known.has_log_holes = inputs_.replica->raft().status().has_gap;
       known.far_clocks = far_clocks_;
+      for (const api::RoundTripMetrics& trips : inputs_.round_trips)
+        known.round_trips[fmt::format("{:x}", trips.peer.value())] = trips.lasting;
       known.is_clock_outvoted = inputs_.replica->wall_clocks().is_outvoted(inputs_.now);
       known.live_bytes = api::live_bytes(keyspace);
       known.quota_bytes = api::quota_bytes(keyspace);

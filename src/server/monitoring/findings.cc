@@ -68,6 +68,12 @@ std::string certificate_remedy(const std::string& server, const std::string& fil
          "if nothing uses that one any more, just remove it; `openssl storeutl -noout -text FILE` lists them.";
 }
 
+// An election and the clients' return to the new leader take about six writes or round trips, after up to two seconds
+// in which the loss goes unnoticed. A holder outlasts a little under half of its TTL without a renewal.
+int64_t ttl_seconds_to_survive_election(Duration step) {
+  return std::chrono::ceil<std::chrono::seconds>((6 * step + std::chrono::seconds(2)) * 15 / 7).count();
+}
+
 // One half of a configuration.
 struct Voters {
   size_t count = 0;
@@ -113,6 +119,7 @@ class Diagnosis {
                     "It catches up automatically. If the number does not fall, its disk is slow or full.");
       }
       check_server_health(server);
+      check_round_trip(server);
       check_backups(server);
     }
     check_full_disks();
@@ -260,6 +267,20 @@ class Diagnosis {
                     "and that each trusts the CA of the other's certificate.");
       }
     }
+  }
+
+  void check_round_trip(const v1::ServerStatus& server) {
+    const auto found = inputs_.round_trips.find(server.id());
+    if (server.is_down() || found == inputs_.round_trips.end() || found->second < kSlowRoundTrip) return;
+    // A renewal through a follower takes two round trips, and a client waits a third of its TTL for it.
+    add_finding(
+        server.role() == "learner" ? kNote : kWarning, "link_slow",
+        fmt::format("a round trip between {} and {} takes {} ms", view_.seen_by(), server.name(),
+                    to_milliseconds(found->second)),
+        fmt::format("Sessions that renew across this link are at risk with a TTL below {} s, and below {} s if "
+                    "an election needs it. Check what else uses the link, and whether both servers get enough CPU.",
+                    std::chrono::ceil<std::chrono::seconds>(6 * found->second).count() + 1,
+                    ttl_seconds_to_survive_election(found->second)));
   }
 
   void check_permits() {
@@ -445,9 +466,13 @@ class Diagnosis {
     // The last report of a server that is not heard says nothing about the present.
     const bool is_heard = !server.is_down() || is_running_without_replicating(server);
     if (condition.disk_us() >= kSlowDiskMicroseconds && is_heard) {
-      add_finding(kWarning, "disk_slow",
-                  fmt::format("the disk of {} takes {} ms for a write", server.name(), condition.disk_us() / 1000),
-                  "Every write waits for a majority of the disks. Check what else uses this disk.");
+      add_finding(
+          kWarning, "disk_slow",
+          fmt::format("the disk of {} takes {} ms for a write", server.name(), condition.disk_us() / 1000),
+          fmt::format(
+              "Every write waits for a majority of the disks. If this one is needed for that, a change of leader "
+              "endangers sessions with a TTL below {} s. Check what else uses this disk.",
+              ttl_seconds_to_survive_election(std::chrono::microseconds(condition.disk_us()))));
     }
     for (const std::string& problem : condition.certificate_problems()) {
       if (!is_heard) break;

@@ -10,6 +10,7 @@
 
 #include "api/admission/alarms.h"
 #include "base/membership.h"
+#include "base/time.h"
 #include "conclave/v1/cluster.pb.h"
 #include "server/formation/advice.h"
 
@@ -20,6 +21,8 @@ namespace conclave::server {
 [[nodiscard]] int64_t certificate_warning_seconds(int64_t begins, int64_t ends);
 // A log write that takes longer than this produces a finding.
 inline constexpr uint32_t kSlowDiskMicroseconds = 500'000;
+// So does a longer round trip than this, which is more than healthy links between continents need.
+inline constexpr Duration kSlowRoundTrip = std::chrono::milliseconds(350);
 // A follower that lags by more entries than this produces a finding. A busy cluster writes this many in seconds.
 inline constexpr uint64_t kFarBehindEntries = 10'000;
 
@@ -52,6 +55,7 @@ struct DiagnosisInputs {
   // These two describe the server whose view it is.
   bool is_log_full = false;
   bool has_log_holes = false;
+  std::map<std::string, Duration> round_trips;  // by server id
 };
 
 // Computes the quorum summary and the findings of `view` from view.servers.

@@ -108,6 +108,22 @@ TEST(FindingsTest, TheRecommendedTimeoutFollowsTheVotersRoundTripsAndDisks) {
   EXPECT_EQ(view.recommended_election_timeout_ms(), 400U);
 }
 
+TEST(FindingsTest, ASlowLinkOrDiskIsNamedWithTheTtlsThatItEndangers) {
+  v1::StatusResponse view = cluster_of(3);
+  view.set_seen_by("n1");
+  view.mutable_servers(1)->set_id("far");
+  view.mutable_servers(2)->set_id("near");
+  view.mutable_servers(2)->mutable_condition()->set_disk_us(1'200'000);
+  const DiagnosisInputs inputs{
+      .has_leader = true,
+      .round_trips = {{"far", std::chrono::milliseconds(400)}, {"near", std::chrono::milliseconds(300)}}};
+  ASSERT_EQ(findings_text(view, inputs),
+            "warning link_slow: a round trip between n1 and n2 takes 400 ms\n"
+            "warning disk_slow: the disk of n3 takes 1200 ms for a write\n");
+  EXPECT_TRUE(view.findings(0).what_to_do().contains("below 4 s, and below 10 s"));
+  EXPECT_TRUE(view.findings(1).what_to_do().contains("below 20 s"));
+}
+
 TEST(FindingsTest, AServerThatIsDownLeavesNoSpareOne) {
   v1::StatusResponse view = cluster_of(3, 1);
   view.mutable_servers(2)->set_heard_ms(11 * 60 * 1000);

@@ -36,6 +36,7 @@ void RoundTripMonitor::on_frame(Instant now, NodeId from, ByteView frame) {
   if (kind != Kind::kPong || found == peers_.end() || found->second.ping_number != ping_number) return;
   Peer& peer = found->second;
   peer.ping_number = 0;
+  peer.histogram.lasting = std::min(peer.histogram.latest, now - *peer.pinged_at);
   peer.histogram.latest = now - *peer.pinged_at;
   peer.histogram.count(now - *peer.pinged_at);
 }
