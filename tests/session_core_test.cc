@@ -623,6 +623,41 @@ TEST_F(SessionCoreTest, AMoveDoesNotCloseASession) {
   EXPECT_EQ(create_of("orders/1"), 0);
 }
 
+TEST_F(SessionCoreTest, ARenewalThatFindsTheSessionGoneEndsItsClose) {
+  open(one_);
+  one_.core.on_keep_alive_sent(backend_.now);
+  one_.core.close(backend_.now);
+  one_.core.on_keep_alive_result(backend_.now, backend_.now, SessionCore::KeepAliveResult::kFailed);
+  EXPECT_TRUE(one_.core.wants_stream());
+  one_.core.on_keep_alive_result(backend_.now, backend_.now, SessionCore::KeepAliveResult::kGone);
+  EXPECT_FALSE(one_.core.wants_stream());
+  EXPECT_EQ(told(), "closed");
+}
+
+TEST_F(SessionCoreTest, OnlyAttachesInJeopardyCountTowardsAStuckRelease) {
+  open(one_);
+  (void)acquire(one_, "orders");
+  settle();
+  (void)told();
+  const OperationId release = one_.core.release(backend_.now, "orders", 2);
+  // The release is lost with each stream.
+  const auto attach_after = [&](Duration time) {
+    disconnect(one_);
+    pass(time, {&one_});
+    connect(one_);
+    deliver(one_);
+    backend_.settle();
+    hear(one_);
+  };
+  // Two of these attaches come while the session is safe, and three in jeopardy.
+  for (int turn = 0; turn < 5; ++turn) attach_after(kTtl / 3);
+  EXPECT_EQ(told(), "jeopardy");
+  attach_after(kTtl / 3);
+  EXPECT_EQ(told(), fmt::format("expired JEOPARDY; {} outcome unknown JEOPARDY", release));
+  EXPECT_TRUE(one_.core.take_requests().empty());
+  EXPECT_FALSE(one_.core.wants_stream());
+}
+
 TEST_F(SessionCoreTest, AnotherWithTheSameSecretTakesOver) {
   open(one_);
   const StreamId other = backend_.open_stream();

@@ -41,22 +41,6 @@ json step_of_response(v1::SessionResponse response) {
   return {{"receive", message}};
 }
 
-bool gives_back(const json& request) {
-  const auto text = request.get<std::string>();
-  static constexpr std::array kKinds = {"cancel", "release", "leave", "resign", "give_back", "done", "failed"};
-  return std::ranges::any_of(kKinds, [&](const char* kind) { return text.starts_with(kind); });
-}
-
-// Returns whether the cores that talk HTTP may part from this one at that step.
-bool ends_comparison(const json& step) {
-  // They stop closing once a renewal finds the session gone, while this core waits for the stream to confirm it.
-  if (step.at("state") == "closed") return step.contains("error") && step.at("error") == "SESSION_EXPIRED";
-  // In jeopardy, they count an attach like a renewal that has overtaken an unanswered release.
-  if (step.at("state") != "jeopardy" || !step.contains("receive")) return false;
-  const auto sends = step.at("sends").get<std::vector<json>>();
-  return step.at("receive").contains("attached") && std::ranges::any_of(sends, gives_back);
-}
-
 }  // namespace
 
 VectorRecorder::VectorRecorder(World& world, NodeCluster& cluster, Random random, RunResult& result)
@@ -82,12 +66,7 @@ void VectorRecorder::end() {
 }
 
 json VectorRecorder::vector(const std::string& name) const {
-  json steps = json::array();
-  for (const json& each : steps_) {
-    if (ends_comparison(each)) break;
-    steps.push_back(each);
-  }
-  return {{"name", name}, {"ttl_ms", to_milliseconds(ttl_)}, {"steps", steps}};
+  return {{"name", name}, {"ttl_ms", to_milliseconds(ttl_)}, {"steps", steps_}};
 }
 
 // ---- Steps ----

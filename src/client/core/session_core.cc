@@ -91,6 +91,7 @@ class SessionCore::Impl {
  private:
   void attach(Instant now);
   void extend_deadline(Instant now, Instant sent);
+  void give_up_if_release_is_stuck(Instant now);
   void set_state(SessionState state, std::string reason);
   // `is_applied` is false if the expiry may only have been proposed so far.
   void expire(std::string reason, bool is_applied = true);
@@ -154,12 +155,13 @@ Instant SessionCore::Impl::keep_alive_at() const {
 }
 
 void SessionCore::Impl::on_keep_alive_result(Instant now, Instant sent, KeepAliveResult kept) {
+  // A session that is gone leaves nothing to close.
+  if (kept == KeepAliveResult::kGone) awaits_close_confirmation_ = false;
   if (status_.has_ended()) return;
   switch (kept) {
     case KeepAliveResult::kRenewed:
       extend_deadline(now, sent);
-      // Only expiry can free that claim. Closing would hand the others on before their work has stopped.
-      if (operations_.is_release_stuck(now, options_.ttl)) expire(reason::kJeopardy);
+      give_up_if_release_is_stuck(now);
       return;
     case KeepAliveResult::kGone:
       // The server may only have proposed the expiry to Raft so far. The claims remain until it is applied.
@@ -175,6 +177,11 @@ void SessionCore::Impl::on_keep_alive_result(Instant now, Instant sent, KeepAliv
 void SessionCore::Impl::extend_deadline(Instant now, Instant sent) {
   safe_until_ = std::max(safe_until_, sent + options_.ttl);
   if (now < safe_until_ && status_.state != SessionState::kSafe) set_state(SessionState::kSafe, {});
+}
+
+// Only expiry can free that claim. Closing would hand the others on before their work has stopped.
+void SessionCore::Impl::give_up_if_release_is_stuck(Instant now) {
+  if (operations_.is_release_stuck(now, options_.ttl)) expire(reason::kJeopardy);
 }
 
 void SessionCore::Impl::set_state(SessionState state, std::string reason) {
@@ -254,9 +261,13 @@ void SessionCore::Impl::on_opened(Instant now) {
 
 void SessionCore::Impl::on_attached(Instant now, const v1::SessionAttached& attached) {
   was_opened_ = true;
-  status_.attached = true;
   keep_alive_at_ = now;
   operations_.reconcile(now, attached);
+  // A release that fails again and again can cut off the answers to renewals that still reach the server.
+  if (status_.state == SessionState::kJeopardy) give_up_if_release_is_stuck(now);
+  if (status_.has_ended()) return;
+  // This comes last, so that a session that is given up has sent nothing more.
+  status_.attached = true;
   elections_.resubscribe();
   operations_.flush(now);
 }
