@@ -96,6 +96,18 @@ std::expected<void, Error> check_after_write(const Held& held, std::chrono::mill
   return {};
 }
 
+std::expected<void, Error> check_spares_claims(const Held& held, const std::string& prefix) {
+  if (prefix.empty()) return {};  // That has an error of its own.
+  for (const Guard& guard : held.guards()) {
+    if (!guard.key.starts_with(prefix)) continue;
+    const std::string name = guard.key.substr(0, guard.key.rfind('/'));
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest,
+                                 "the prefix contains the key of its own guard, the lock or election \"" + name +
+                                     "\", which would be deleted too; give that a name outside the prefix"});
+  }
+  return {};
+}
+
 std::expected<int64_t, Error> erase_prefix_if(Io& io, const std::vector<Guard>& guards, const std::string& prefix) {
   if (prefix.empty()) {
     return std::unexpected(
@@ -167,6 +179,7 @@ std::expected<int64_t, Error> Kv::erase_prefix(const std::string& prefix) {
 }
 
 std::expected<int64_t, Error> Kv::erase_prefix(const Held& held, const std::string& prefix) {
+  if (auto spared = check_spares_claims(held, prefix); !spared) return std::unexpected(std::move(spared).error());
   const auto timeout_ms = std::chrono::duration_cast<std::chrono::milliseconds>(io_->request_timeout());
   if (auto before = held.wait_held(timeout_ms); !before) return std::unexpected(std::move(before).error());
   auto count = erase_prefix_if(*io_, held.guards(), prefix);

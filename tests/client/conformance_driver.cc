@@ -317,6 +317,11 @@ class Driver {
       hold(
           name, {{"token", held->token()}}, check_of(*held), [&] { return command.contains("times") || is_unlocked(); },
           signal_of(*held));
+      if (command.contains("then_delete_prefix")) {
+        const std::string prefix = command.at("then_delete_prefix");
+        const auto count = client_.kv().erase_prefix(*held, prefix);
+        count ? tell("deleted", prefix, {{"count", *count}}) : tell_failure(prefix, count.error());
+      }
       if (!command.contains("then_put")) continue;
       const std::string key = command.at("then_put");
       const auto stored = client_.kv().commit(*held, {.puts = {{.key = key}}});

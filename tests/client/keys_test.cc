@@ -65,6 +65,18 @@ TEST_F(KeysOnAServerTest, APrefixIsErasedOnlyWhileItsGuardIsHeld) {
   EXPECT_EQ(kv.erase_prefix("b/"), 2);
 }
 
+TEST_F(KeysOnAServerTest, APrefixThatContainsAnyNameOfItsGuardIsNotErased) {
+  Session session = client.open_session({.ttl = 60s}).value();
+  const Hold hold = session.lock_all({"cleaner", "routes"}).value();
+  put_many("routes/old/", 2);
+  for (const char* prefix : {"cleaner/", "r", "routes", "routes/"}) {
+    const auto erased = kv.erase_prefix(hold, prefix);
+    ASSERT_FALSE(erased) << prefix;
+    EXPECT_EQ(erased.error().reason, "INVALID_REQUEST");
+  }
+  EXPECT_EQ(kv.erase_prefix(hold, "routes/old/"), 2);
+}
+
 TEST_F(KeysOnAServerTest, ASlowReaderMissesAndRepeatsNothing) {
   Recorder<std::string> seen;
   std::promise<void> may_go_on;
