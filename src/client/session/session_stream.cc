@@ -108,22 +108,24 @@ Instant SessionStream::heard_at() const {
 
 // A keep-alive that is late although the stream advances waits behind other messages.
 Instant SessionStream::renew_beside_at() const {
-  if (pending_keep_alives_.empty() || last_response_at_ == kNever) return kNever;
+  if (pending_keep_alives_.empty() || last_response_at_ == kNever || unrenewed_since_ != kNever) return kNever;
   const Instant asked_at = std::max(pending_keep_alives_.front().sent, asked_beside_at_);
   return heard_at() > asked_at ? asked_at + response_timeout_ / 3 : kNever;
 }
 
 void SessionStream::renew_beside(Instant now) {
   asked_beside_at_ = now;
+  // Behind a load balancer these calls may reach another server, so they count only from when the stream was heard.
+  const Instant counts_from = std::min(now, heard_at());
   std::unordered_set<int64_t> asked;
   for (const SentKeepAlive& pending : pending_keep_alives_) {
     for (const int64_t session : pending.sessions) {
       if (asked.size() == kRenewalsBesideMax) return;
       const v1::SessionIdentity identity = events_.identity_of(session);
       if (identity.session() == 0 || !asked.insert(session).second) continue;
-      side_calls_->renew(identity, response_timeout_, [this, session, now] {
+      side_calls_->renew(identity, response_timeout_, [this, session, counts_from] {
         renewed_beside_at_ = loop_.now();
-        events_.on_keep_alive_result(loop_.now(), session, now, SessionCore::KeepAliveResult::kRenewed);
+        events_.on_keep_alive_result(loop_.now(), session, counts_from, SessionCore::KeepAliveResult::kRenewed);
       });
     }
   }
@@ -322,7 +324,8 @@ void SessionStream::on_message(ByteView message) {
     return;
   }
   if (is_broken_) return;
-  last_response_at_ = now;
+  // A server that is cut off still refuses requests, so a refusal does not show that the stream advances.
+  if (!response.has_error() || last_response_at_ == kNever) last_response_at_ = now;
   unanswered_since_ = kNever;
   if (response.has_error() && retries_after_login(now, response)) return;
   if (response.has_opened() || response.has_attached()) on_served();
