@@ -57,6 +57,19 @@ class Keys(Scenario):
         self.assertEqual(driver.answer_to("get_prefix", name=prefix)["keys"], {})
         self.assertEqual(driver.answer_to("get_prefix")["keys"], neighbours)
 
+    def test_a_guard_does_not_delete_its_own_lock(self) -> None:
+        self.wait_for_features()
+        self.put("routes/old/1")
+        driver = self.driver()
+        for turn, (prefix, options) in enumerate([("routes/", {}), ("routes", {"shared": True}), ("r", {"at_once": 2})], 1):
+            driver.lock(name="routes", times=1, then_delete_prefix=prefix, then_put="still-held", **options)
+            failure = driver.expect("failed", turn)
+            self.assertEqual((failure["name"], failure["kind"], failure["reason"]), (prefix, "rejected", "INVALID_REQUEST"))
+            driver.expect("stored", turn)
+            wait_until("the lock is free", lambda: "owner" not in self.ask("lock/describe", name="routes"))
+        driver.lock(name="routes", times=1, then_delete_prefix="routes/old/")
+        self.assertEqual(driver.expect("deleted")["count"], 1)
+
     def test_a_watch_begins_now_or_after_a_read(self):
         key, longer = self.name, f"{self.name}/longer"
         self.put(key, "read")

@@ -87,9 +87,14 @@ func (c *Client) readPages(ctx context.Context, prefix string) (keys []KeyValue,
 }
 
 // DeletePrefix deletes the keys that begin with the prefix, at one revision, and returns how many there were.
+// A lock or term rejects a prefix that contains its own key, which lies below its name.
 func (s Store) DeletePrefix(ctx context.Context, prefix string) (int, error) {
 	if prefix == "" {
 		return 0, newError(ErrRejected, "INVALID_REQUEST", "the prefix is empty, which would delete every key")
+	}
+	if g := s.guard; g != nil && g.isClaim && strings.HasPrefix(g.key, prefix) {
+		return 0, newError(ErrRejected, "INVALID_REQUEST", "the prefix contains the key of its own guard, the lock or election %q, "+
+			"which would be deleted too; give that a name outside the prefix", g.name)
 	}
 	request := wire.Fields{"success": []wire.Fields{{"request_delete_range": rangeOfPrefix(prefix)}}}
 	result, err := s.commit(ctx, request, writing, 0, func(key string) bool { return strings.HasPrefix(key, prefix) })

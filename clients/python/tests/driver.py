@@ -253,13 +253,16 @@ class Commands:
         await until(lambda: all(has_ended() for has_ended in takers))
         tell("released", name)
 
-    async def lock(self, name, is_unlocked, times=0, wait_ms=None, then_put=None, **options):
+    async def lock(self, name, is_unlocked, times=0, wait_ms=None, then_put=None, then_delete_prefix=None, **options):
         for _ in range(times or 1):
             with contextlib.suppress(conclave.Lost):
                 async with entered(self.client.lock(name, None if wait_ms is None else wait_ms / 1000, **options)) as held:
                     try:
                         await hold(name, held, lambda: times or is_unlocked())
                     finally:
+                        if then_delete_prefix:
+                            with reporting_errors(then_delete_prefix):
+                                await self.delete_prefix(then_delete_prefix, None, guard=held)
                         if then_put:
                             with reporting_errors(then_put):
                                 await self.put(then_put, None, guard=held)
@@ -296,8 +299,8 @@ class Commands:
         found = await result_of(self.client.get_prefix(name))
         tell("keys", name, keys={each.key.decode(): each.value.decode() for each in found}, revision=found.revision)
 
-    async def delete_prefix(self, name, _):
-        tell("deleted", name, count=await result_of(self.client.delete_prefix(name)))
+    async def delete_prefix(self, name, _, guard=None):
+        tell("deleted", name, count=await result_of(self.client.delete_prefix(name, guard=guard)))
 
     async def watch_keys(self, name, _, prefix=False, after=None):
         async with entered((self.client.watch_prefix if prefix else self.client.watch)(name, after=after)) as changes:

@@ -34,6 +34,7 @@ type command struct {
 	TimeoutMs                                  int    `json:"timeout_ms"`
 	AtOnce                                     int    `json:"at_once"`
 	ThenPut                                    string `json:"then_put"`
+	ThenDeletePrefix                           string `json:"then_delete_prefix"`
 	IfAbsent                                   bool   `json:"if_absent"`
 	Expression, Queue                          string
 	TimeZone                                   string `json:"time_zone"`
@@ -220,6 +221,10 @@ func lock(ctx context.Context, c command) error {
 	for range max(c.Times, 1) {
 		err := client.WithLock(ctx, c.Name, func(ctx context.Context, held *conclave.Held) error {
 			err := hold(ctx, c.Name, fields{"token": held.Token()}, func() bool { return c.Times > 0 || c.isUnlocked() })
+			if prefix := c.ThenDeletePrefix; prefix != "" {
+				count, err := held.DeletePrefix(context.WithoutCancel(ctx), prefix)
+				report(prefix, tellUnless(err, "deleted", prefix, fields{"count": count}))
+			}
 			if c.ThenPut != "" {
 				report(c.ThenPut, store(context.WithoutCancel(ctx), held.Store, c.ThenPut, ""))
 			}

@@ -56,6 +56,10 @@ class Grant:
                          {"key": encode(self.task_key), "target": "MOD", "result": "LESS", "mod_revision": self.token}]
         return compares
 
+    def is_claim_below(self, prefix: bytes) -> bool:
+        """Returns whether this is a lock or term whose key begins with the prefix. The servers protect those of items and tasks."""
+        return self._key.rpartition("/")[0] == self.name and self._key.encode().startswith(prefix)
+
     @property
     def is_inherited(self) -> bool:
         return os.getpid() != self._pid

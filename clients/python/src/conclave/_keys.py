@@ -72,6 +72,9 @@ class Transaction:
         if delete_prefix is not None:
             if not as_bytes(delete_prefix):
                 raise Rejected("INVALID_REQUEST", "the prefix is empty, which would delete all keys")
+            if guard and guard.is_claim_below(as_bytes(delete_prefix)):
+                raise Rejected("INVALID_REQUEST", f"the prefix contains the key of its own guard, the lock or election {guard.name!r}, "
+                                                  "which would be deleted too; give that a name outside the prefix")
             writes.append({"request_delete_range": range_of_prefix(delete_prefix)})
             if guard and guard.task_key.encode().startswith(as_bytes(delete_prefix)):
                 deleted.append(encode(guard.task_key))

@@ -330,7 +330,7 @@ class Client:
         return _run(read_range(self._engine.get(), range_of_prefix(prefix)))
 
     def delete_prefix(self, prefix: Key, *, guard: Guard | None = None) -> int:
-        """Deletes all keys that begin with `prefix` atomically, and returns their number."""
+        """Deletes all keys that begin with `prefix` atomically, and returns their number. The guard's own key must not be one."""
         return _run(Transaction(delete_prefix=prefix, guard=grant_of(guard)).commit(self._engine.get())).deleted
 
     @as_block

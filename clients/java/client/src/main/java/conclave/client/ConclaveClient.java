@@ -278,6 +278,7 @@ public final class ConclaveClient implements AutoCloseable {
    * Like {@link #deletePrefix(String)}, if the guard is still held.
    *
    * @throws LostException if it is not
+   * @throws RejectedException if the prefix contains the guard's own lock or term
    */
   public long deletePrefix(String prefix, Guard guard) {
     return txn().deletePrefix(prefix).guard(guard).commit().deleted();

@@ -64,6 +64,12 @@ final class Grant {
     this.ridesOut = ridesOut;
   }
 
+  /** Returns whether this is a lock or term whose key lies in the range. The servers protect those of items and tasks. */
+  boolean isClaimIn(KeyRange range) {
+    String key = ownerKey.text();
+    return key.substring(0, key.lastIndexOf('/')).equals(name) && range.contains(ownerKey);
+  }
+
   /** A transaction with these compares succeeds only while the grant is held. */
   List<Message> compares() {
     List<Message> compares = new ArrayList<>(List.of(Message.of("key", ownerKey.toArray(), "target", "CREATE", "create_revision", token)));

@@ -116,6 +116,7 @@ public final class Txn {
    * Sends the transaction. A write is repeated only if it certainly had no effect.
    *
    * @throws LostException if the guard is no longer held, so that nothing was changed
+   * @throws RejectedException if a deleted prefix contains the guard's own lock or term
    * @throws UnknownOutcomeException if the write may have been applied
    */
   public TxnResult commit() {
@@ -129,6 +130,14 @@ public final class Txn {
 
   /** Later changes to this builder do not reach the result. */
   private Steps<TxnResult> prepare() {
+    if (guard != null && deleted.stream().anyMatch(range -> range.isPrefix() && guard.isClaimIn(range))) {
+      String advice = "the prefix contains the key of its own guard, the lock or election \"" + guard.name
+          + "\", which would be deleted too; give that a name outside the prefix";
+      // As a step, this fails the future of commitAsync() like any other refusal.
+      return waker -> {
+        throw new RejectedException("INVALID_REQUEST", advice);
+      };
+    }
     List<Message> success = new ArrayList<>(writes);
     success.addAll(reads);
     Message request = Message.of("compare", List.copyOf(compares), "success", success, "failure", List.copyOf(reads));

@@ -274,12 +274,23 @@ final class Driver {
     for (long round = 0; round < Math.max(1, command.number("times")); round++) {
       try (Held held = client.lock(name, options)) {
         hold(name, held, command.has("times") ? () -> true : isUnlocked, 0);
+        if (command.has("then_delete_prefix")) {
+          deletePrefixUnder(held, command.text("then_delete_prefix"));
+        }
         if (command.has("then_put")) {
           putUnder(held, command.text("then_put"));
         }
       } catch (LostException reportedByHold) {
         // The hold has told why it ended.
       }
+    }
+  }
+
+  private void deletePrefixUnder(Held held, String prefix) {
+    try {
+      tell("deleted", prefix, "count", client.deletePrefix(prefix, held));
+    } catch (ConclaveException error) {
+      tellFailure(prefix, error);
     }
   }
 
