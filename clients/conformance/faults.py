@@ -1,11 +1,14 @@
 """Exclusive locks under faults of clients, servers and the network."""
 import itertools
 import signal
+import socket
 import time
+from collections.abc import Iterator
 
-from scenario import SHORT_TTL, IsolatedScenario, Scenario, make_cluster, wait_until
+from scenario import LANGUAGES_WITH_TWO_PATHS, SHORT_TTL, IsolatedScenario, Scenario, language, make_cluster, wait_until
 
-from harness.proxy import Proxy, peer_proxy
+from harness import suite
+from harness.proxy import Proxy, as_it_comes, asks_for_http2, peer_proxy
 
 
 class Faults(Scenario):
@@ -152,6 +155,55 @@ class Faults(Scenario):
 
 
 class CutOffServer(IsolatedScenario):
+    def balancer(self, for_streams: str, for_renewals: str) -> Proxy:
+        """Keeps the streams of Go and Java apart from their renewals. The other libraries begin with all connections at one server."""
+        if language() not in LANGUAGES_WITH_TWO_PATHS or suite.OPTIONS.only_http1:
+            return self.enterContext(Proxy([for_streams]))
+
+        def pieces(source: socket.socket, is_request: bool) -> Iterator[bytes]:
+            for data in as_it_comes(source, is_request):
+                # Each stream follows a probe, which has this path.
+                if b"/v1/session/keep_alive" in data:
+                    proxy.lead_to([for_streams])
+                elif asks_for_http2(data):
+                    proxy.lead_to([for_renewals])
+                yield data
+
+        proxy = self.enterContext(Proxy([for_renewals], pieces=pieces))
+        return proxy
+
+    def test_a_holder_that_hears_nothing_stops_although_another_server_would_renew_it(self) -> None:
+        ttl = 6
+        self.MAY_FALL_BACK = True  # Each new stream meets the same server.
+        self.cluster = make_cluster(3)
+        healthy, _, cut_off = self.cluster.servers
+        link = self.enterContext(peer_proxy(cut_off))
+        self.enterContext(self.cluster)
+        self.wait_for_features()
+        # With this, the server sends its sessions away only after their TTL.
+        self.conclave("setting", "election-timeout", "3s", "--endpoints", healthy.endpoint)
+        holders = {}
+        for name in "idle", "refused":
+            balancer = self.balancer(cut_off.endpoint, healthy.endpoint)
+            holders[name] = self.driver(ttl=ttl, endpoints=balancer.endpoint)
+            holders[name].lock(name=name)
+            holders[name].expect("granted")
+            balancer.lead_to([healthy])
+        link.silence()
+        for name, holder in holders.items():
+            self.insist("lock/force_release", name=name, token=holder.expect("granted")["token"], now=True)
+        lost_at = time.monotonic()
+
+        def have_stopped() -> bool:
+            # The server needs no leader to refuse this name, so that stream is never silent.
+            holders["refused"].lock(name="/.conclave/reserved", times=1)
+            return all(holder.events("ended") for holder in holders.values())
+
+        wait_until("the holders have stopped", have_stopped, pause=0.2)
+        link.heal()
+        worked = {name: holder.expect("ended")["believed_until"] - lost_at for name, holder in holders.items()}
+        self.assertLess(max(worked.values()), 0.8 * ttl, worked)
+
     def test_a_watch_leaves_it_or_goes_on_when_the_link_is_back(self):
         self.cluster = make_cluster(3)
         healthy, _, cut_off = self.cluster.servers

@@ -1,6 +1,8 @@
 """The libraries that speak gRPC where they can: which path they take, how they change it, and what shares a stream."""
+import socket
 import threading
 import time
+from collections.abc import Iterator
 
 from keys import changes
 from scenario import LANGUAGES_WITH_TWO_PATHS, MARK, PASSWORD, IsolatedScenario, language, wait_until
@@ -130,6 +132,25 @@ class Streams(ForSomeLanguages):
         wait_until("it has a new stream", lambda: self.started("Sessions", "Session") > streams)
         driver.unlock()
         self.assertEqual((has_lost.is_set(), driver.expect("ended")["reason"]), (True, ""))
+
+    def test_a_holder_keeps_its_stream_while_each_answer_takes_a_fifth_of_the_ttl(self) -> None:
+        ttl, is_slow = 10, threading.Event()
+
+        def pieces(source: socket.socket, is_request: bool) -> Iterator[bytes]:
+            for data in as_it_comes(source, is_request):
+                if is_slow.is_set() and not is_request:
+                    time.sleep(ttl / 5)
+                yield data
+
+        driver = self.driver(ttl=ttl, endpoints=self.enterContext(Proxy(self.cluster.servers, pieces=pieces)).endpoint)
+        driver.lock()
+        driver.expect("granted")
+        streams = self.started("Sessions", "Session")
+        is_slow.set()
+        time.sleep(1.2 * ttl)
+        is_slow.clear()
+        driver.unlock()
+        self.assertEqual((driver.expect("ended")["reason"], self.started("Sessions", "Session")), ("", streams))
 
     def test_a_release_passes_a_large_enqueue_that_is_stuck(self):
         proxy, has_lost = self.proxy_that_loses(lambda data, _: MARK in data or b"?" * 12 in data)

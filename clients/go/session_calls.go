@@ -48,12 +48,18 @@ type exchange struct {
 	ctx      context.Context
 	server   *transport.Server
 	identity identity
+	// Only a renewal has this.
+	awaitNews func(context.Context) error
 }
 
 // send needs the mutex.
 func (s *session) send(request core.Request) {
 	if request.Sequence == 0 {
-		s.cluster.Go(s.exchangeOf(request).run)
+		e := s.exchangeOf(request)
+		if request.Kind == "keep_alive" {
+			e.awaitNews = s.link.expectNews()
+		}
+		s.cluster.Go(e.run)
 	} else {
 		s.link.operate(request)
 	}
@@ -62,7 +68,7 @@ func (s *session) send(request core.Request) {
 // exchangeOf needs the mutex.
 func (s *session) exchangeOf(request core.Request) *exchange {
 	isBound := s.core.IsAttached && s.link.bindsCalls()
-	return &exchange{request, s, s.calls, s.failover.Server(), identity{s.core.ID, s.secret, s.core.Incarnation, request.Sequence, isBound}}
+	return &exchange{request, s, s.calls, s.failover.Server(), identity{s.core.ID, s.secret, s.core.Incarnation, request.Sequence, isBound}, nil}
 }
 
 // operateInJSON needs the mutex.
@@ -201,6 +207,9 @@ func (e *exchange) renew() error {
 	}
 	if answer.Kept == nil {
 		return &transport.NoAnswer{Message: "it did not confirm the renewal"}
+	}
+	if err := e.awaitNews(e.ctx); err != nil {
+		return err
 	}
 	lacksLogin := false
 	e.apply(func(s *session) {

@@ -1,6 +1,7 @@
 package conclave
 
 import (
+	"context"
 	"math"
 	"sync"
 	"time"
@@ -24,6 +25,8 @@ type link interface {
 	hasToken() bool
 	// bindsCalls reports whether the session's calls must reach the server of the link.
 	bindsCalls() bool
+	// expectNews is called as a renewal is sent. That counts only once the link has shown that it still hears the cluster.
+	expectNews() (await func(context.Context) error)
 	close()
 }
 
@@ -39,7 +42,8 @@ func (e *exchange) openLink() (link, error) {
 		return nil, err
 	}
 	if stream != nil {
-		l := &streamLink{session: e.session, id: e.identity.Session, stream: stream}
+		l := &streamLink{session: e.session, id: e.identity.Session, stream: stream, hearing: hearing{stream: stream, session: e.identity.Session}}
+		stream.OnLargePiece = l.hearing.onLargePiece
 		stream.Guard(cluster.AttemptTimeout(), l.ping)
 		stream.Send(0, l.frameOf(e.Request), true)
 		return l, nil
@@ -75,6 +79,7 @@ type streamLink struct {
 	session *session
 	id      int64
 	stream  *transport.Duplex
+	hearing hearing
 	message wire.SessionRequest
 	buffer  []byte
 	// These are the unanswered exchanges that the oldest servers do not know, by sequence number.
@@ -84,6 +89,8 @@ type streamLink struct {
 func (l *streamLink) hasToken() bool   { return l.stream.HasToken() }
 func (l *streamLink) bindsCalls() bool { return false }
 func (l *streamLink) close()           { l.stream.Close() }
+
+func (l *streamLink) expectNews() func(context.Context) error { return l.hearing.expectNews() }
 
 // ping sends nothing while an operation is unanswered, or its answer would hide that the operation is stuck.
 func (l *streamLink) ping() {
@@ -144,11 +151,12 @@ func (l *streamLink) receive(into []wire.SessionResponse) ([]wire.SessionRespons
 		if err := l.stream.Next(response); err != nil {
 			return nil, err
 		}
-		if response.Kept != nil {
+		if response.Kept != nil && response.Kept.ID == 0 {
 			l.stream.OnAnswered(pingID)
 		} else if response.Sequence != 0 || response.Attached != nil {
 			l.stream.OnAnswered(uint64(response.Sequence))
 		}
+		l.hearing.onResponse(response)
 		if response.Error != nil && l.stream.NeedsLogin(response.Error.Reason) {
 			return nil, &transport.NoAnswer{Message: response.Error.Message}
 		}
@@ -185,6 +193,9 @@ func (l *jsonLink) withdraw(uint64)              {}
 func (l *jsonLink) hasToken() bool               { return l.events.HasToken }
 func (l *jsonLink) bindsCalls() bool             { return true }
 func (l *jsonLink) close()                       { l.events.Close() }
+
+// expectNews has nothing to wait for, because only the server of the events accepts the renewal.
+func (l *jsonLink) expectNews() func(context.Context) error { return hearsAlready }
 
 func (l *jsonLink) receive(into []wire.SessionResponse) ([]wire.SessionResponse, error) {
 	var event wire.SessionResponse

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"io"
 	"os"
@@ -25,6 +26,10 @@ var errStreamEnded = errors.New("it ended the stream")
 // Its owner gives each request an id, and says when that is answered. The stream fails once its server owes an answer and
 // has sent no byte for too long. The status at its end is not read, because the probe before the next stream says the same.
 type Duplex struct {
+	// OnLargePiece, if set, is called from Next whenever more of a large message arrives.
+	OnLargePiece func()
+	isInLarge    bool // Only the reader uses this.
+
 	cluster  *Cluster
 	endpoint string
 	token    string
@@ -77,7 +82,13 @@ func (d *Duplex) AwaitsAnswer() bool {
 
 // Next waits for a message. A stream never ends without an error, which leaves all outcomes unknown.
 func (d *Duplex) Next(message wire.Response) error {
+	head, err := d.input.Peek(frameHeadBytes)
+	if err != nil {
+		return d.explain(err)
+	}
+	d.isInLarge = binary.BigEndian.Uint32(head[1:]) > limits.SmallBytesMax
 	frame, err := readFrame(d.input)
+	d.isInLarge = false
 	if err != nil {
 		return d.explain(err)
 	}
@@ -202,6 +213,9 @@ type responseBody struct {
 
 func (b responseBody) Read(buffer []byte) (int, error) {
 	count, err := b.body.Read(buffer)
+	if count > 0 && b.duplex.isInLarge && b.duplex.OnLargePiece != nil {
+		b.duplex.OnLargePiece()
+	}
 	b.duplex.mu.Lock()
 	defer b.duplex.mu.Unlock()
 	b.duplex.silentSince = time.Now()

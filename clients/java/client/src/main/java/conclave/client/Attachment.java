@@ -25,6 +25,11 @@ interface Attachment extends Source {
   /** Returns whether the session's calls must reach the same server. */
   boolean bindsCalls();
 
+  /** Returns what a renewal that is sent now must wait for, or null. One that is bound to this server needs nothing more. */
+  default Hearing.Wait expectNews(Runnable onOver) {
+    return null;
+  }
+
   /** Returns whether it was opened without the user's token. */
   boolean lacksLogin();
 
@@ -43,6 +48,7 @@ interface Attachment extends Source {
     static final Opening.Method METHOD = new Opening.Method("/conclave.v1.Sessions/Session", PING);
 
     private final Duplex stream;
+    private final Hearing hearing;
     private final long session;
     private final Consumer<Request> call;
     /** The unanswered requests that the oldest servers do not know, by sequence number. */
@@ -52,6 +58,7 @@ interface Attachment extends Source {
       this.stream = stream;
       this.call = call;
       session = attach.number("session");
+      hearing = new Hearing(stream, session);
       stream.send(0, Codecs.SESSION_REQUEST.encode(attach), true);
     }
 
@@ -77,15 +84,24 @@ interface Attachment extends Source {
     }
 
     @Override
+    public Hearing.Wait expectNews(Runnable onOver) {
+      return hearing.expectNews(onOver);
+    }
+
+    @Override
     public Message poll() throws NoAnswer {
+      if (stream.takeLargePiece()) {
+        hearing.onLargePiece();
+      }
       for (byte[] bytes; (bytes = stream.poll()) != null; ) {
         Message response = Codecs.SESSION_RESPONSE.decode(bytes);
         long sequence = response.number("sequence");
-        if (response.has("kept")) {
+        if (response.has("kept") && response.message("kept").number("id") == 0) {
           stream.onAnswered(PING_ID);
         } else if (sequence != 0 || response.has("attached")) {
           stream.onAnswered(sequence);
         }
+        hearing.onResponse(response);
         Request request = newer.remove(sequence);
         if (!response.has("error") || isForSession(response.message("error"), request)) {
           return response;

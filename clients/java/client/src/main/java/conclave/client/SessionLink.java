@@ -134,6 +134,9 @@ final class SessionLink {
     private Opening opening;
     private Source attempt;
     private int tries;
+    /** A renewal may have to wait for news on the stream, and keeps its own answer until then. */
+    private Hearing.Wait news;
+    private Message renewal;
 
     Call(Request request) {
       this.request = request;
@@ -147,6 +150,9 @@ final class SessionLink {
         Post probe = new Post(Post.Kind.ALONE, pathOf("keep_alive"), Message.of("identity", named), engine.settings.attemptTimeout());
         opening = new Opening(engine.cluster, target.endpoint(), Attachment.OnStream.METHOD, probe, onNews);
       } else {
+        if (request.kind().equals("keep_alive")) {
+          news = attachment.expectNews(onNews);
+        }
         attempt = post();
       }
     }
@@ -217,8 +223,11 @@ final class SessionLink {
         if (calls.contains(this) && attempt == null && opening != null && opening.poll()) {
           attach(opening.result(engine.settings.attemptTimeout()));
         }
-        for (Message message; calls.contains(this) && attempt != null && (message = attempt.poll()) != null; ) {
+        for (Message message; calls.contains(this) && attempt != null && renewal == null && (message = attempt.poll()) != null; ) {
           onMessage(message);
+        }
+        if (calls.contains(this) && renewal != null && (news == null || news.hasHeard())) {
+          onRenewal(renewal);
         }
       } catch (RejectedException refusal) {
         if (refusal.reason().equals("NOT_ATTACHED") && tries < Limits.CONNECTION_TRIES && !request.kind().equals("attach")) {
@@ -243,7 +252,7 @@ final class SessionLink {
           core.attach(now());
         });
         case "attach" -> apply(() -> onResponses(message));
-        case "keep_alive" -> onRenewal(message);
+        case "keep_alive" -> renewal = message;
         case "close" -> finish(core::onClosed);
         default -> {
           if (request.kind().equals("campaign")) {

@@ -28,6 +28,7 @@ public final class Duplex implements Link.Owner {
   private final Queue<byte[]> inbox = new ConcurrentLinkedQueue<>();
   private volatile NoAnswer failure;
   private volatile boolean isChanged = true;
+  private volatile boolean hasLargePiece;
   private volatile double patience;
   /** This is NEVER while no answer is owed. It changes only under the lock of the outbox. */
   private volatile double silentSince = Clock.NEVER;
@@ -52,6 +53,7 @@ public final class Duplex implements Link.Owner {
     http2 = new Http2(probe.headersForGrpc(method), piece -> {
       onHeard();
       frames.read(piece);
+      hasLargePiece = frames.incompleteLength() > Limits.SMALL_BYTES_MAX;
     });
   }
 
@@ -100,6 +102,15 @@ public final class Duplex implements Link.Owner {
       guard(patience);
     }
     return isDue;
+  }
+
+  /** Returns whether more of a large message has arrived since the last call. */
+  public boolean takeLargePiece() {
+    if (!hasLargePiece) {
+      return false;
+    }
+    hasLargePiece = false;
+    return true;
   }
 
   /** Returns the next message, or null if none has arrived. A stream always ends with an exception, which leaves all outcomes unknown. */
@@ -179,7 +190,7 @@ public final class Duplex implements Link.Owner {
       close();
       return;
     }
-    if (!inbox.isEmpty()) {
+    if (!inbox.isEmpty() || hasLargePiece) {
       onNews.run();
     }
     double since = silentSince;

@@ -35,6 +35,11 @@ final class GrpcFrames implements Http2.Body {
     return body.flip();
   }
 
+  /** Returns the whole length of the message that has arrived in part, or zero. */
+  int incompleteLength() {
+    return head.hasRemaining() ? 0 : head.getInt(1);
+  }
+
   @Override
   public void read(ByteBuffer piece) throws ProtocolException {
     while (!head.put(Http2.take(piece, head.remaining())).hasRemaining()) {
