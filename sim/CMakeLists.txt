@@ -39,6 +39,11 @@ conclave_library(conclave_sim_node
     timeline/suite.cc all/meetings.cc all/suite.cc
   DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto)
 
+# Suites on those servers that bring their own clients.
+conclave_library(conclave_sim_scenarios
+  SOURCES names/holders.cc names/suite.cc slow/suite.cc
+  DEPENDS conclave_sim_node)
+
 # Which cluster a directory belongs to, under an operator who makes mistakes.
 conclave_library(conclave_sim_formation
   SOURCES formation/check.cc formation/operator.cc formation/process.cc formation/suite.cc formation/volumes_suite.cc formation/world.cc
@@ -58,7 +63,8 @@ conclave_library(conclave_sim_vectors
   DEPENDS conclave_sim_node nlohmann_json::nlohmann_json)
 
 conclave_binary(simulate SOURCES simulate.cc
-  DEPENDS conclave_sim_formation conclave_sim_raft conclave_sim_node conclave_sim_regions conclave_sim_vectors CLI11::CLI11)
+  DEPENDS conclave_sim_formation conclave_sim_raft conclave_sim_node conclave_sim_regions conclave_sim_scenarios
+    conclave_sim_vectors CLI11::CLI11)
 
 conclave_test(sim_test
   SOURCES disk/disk_test.cc run/decisions_test.cc run/range_test.cc run/swarm_test.cc world/clock_test.cc world/network_test.cc
@@ -149,6 +155,9 @@ simulated_range(node.damage node-damage "${few_seeds}" "${damage_range}")
 # Files are absent or unreadable for one boot, on any number of servers.
 simulated_range(node.starts node-starts "--seeds;1-8;--seconds;40" "${starts_range}")
 simulation(node.starts.twice node-starts --seeds 1-2 --seconds 20 --twice)
+# Disks or links stay slow to the end.
+simulated_range(slow slow "--seeds;1-9" "${quorum_range}")
+simulation(slow.twice slow --seeds 1-3 --twice)
 # Writes must continue with a full disk, during member removal and during shutdown.
 simulated_range(node.upkeep node-upkeep "--seeds;1-6" "--seeds;1-30")
 simulation(node.upkeep.catch_up node-upkeep --seed 1000161)
@@ -173,6 +182,9 @@ simulation(queues.rate_and_reloads queues --seed 1000066 --seconds 120)
 simulation(queues.withdrawn_campaign queues --seed 14 --seconds 30)
 simulation(layers.calm layers --seeds 1-2 --seconds 60 --set calm=1)
 simulation(layers.twice layers --seeds 1-4 --seconds 30 --twice)
+# Nested names, and breaks of holders that do not listen.
+simulated_range(names names "--seeds;1-6;--seconds;30" "${starts_range}")
+simulation(names.twice names --seeds 1-2 --seconds 15 --twice)
 # The timeline against what the clients saw: under faults, without any, and through a rolling restart.
 simulated_range(timeline timeline "--seeds;1-8;--seconds;20" "${timeline_range}")
 simulation(timeline.calm timeline --seeds 1-2 --seconds 20 --set calm=1)
@@ -230,6 +242,8 @@ function(failing_simulation name exit_code)
 endfunction()
 # Graphs without a connected quorum cannot have a leader, which violates liveness.
 failing_simulation(raft.graphs.can_fail 3 raft-graphs --seeds 1-8 --set demand-always=1)
+# A release that is forced after a timer makes two holders.
+failing_simulation(names.can_fail 2 names --seeds 1-4 --seconds 30 --set force-release=1)
 # The canary has a bug that violates safety.
 failing_simulation(canary 2 canary --seeds 1-2 --seconds 10)
 

@@ -13,6 +13,7 @@
 #include "sim/formation/suite.h"
 #include "sim/formation/volumes_suite.h"
 #include "sim/move/suite.h"
+#include "sim/names/suite.h"
 #include "sim/namespaces/suite.h"
 #include "sim/node/node_suite.h"
 #include "sim/node/starts_suite.h"
@@ -23,6 +24,7 @@
 #include "sim/run/range.h"
 #include "sim/run/runner.h"
 #include "sim/schedules/suite.h"
+#include "sim/slow/suite.h"
 #include "sim/spares/suite.h"
 #include "sim/timeline/suite.h"
 #include "sim/vectors/suite.h"
@@ -201,6 +203,8 @@ int main(int argc, char** argv) {
   conclave::sim::add_node_suite();
   conclave::sim::add_upkeep_suite();
   conclave::sim::add_starts_suite();
+  conclave::sim::add_slow_suite();
+  conclave::sim::add_names_suite();
   conclave::sim::add_spares_suite();
   conclave::sim::add_quorum_suite();
   conclave::sim::add_layers_suite();

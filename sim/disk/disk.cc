@@ -223,6 +223,7 @@ class SimDisk::Handle final : public env::File {
   Status flush(const Call& call, uint64_t bytes) {
     disk_.add_to_digest(3, inode_->id(), bytes);
     disk_.finish_call(call, disk_.options_.mean_sync_latency, bytes);
+    disk_.busy_until_ += disk_.sync_delay_;
     if (call.should_crash) return crash_error();
     if (disk_.draw_fault(FaultKind::kSyncError, disk_.streams_.sync_error)) {
       RandomCrashChooser chooser(disk_.decisions_, disk_.streams_.torn, 0,
@@ -420,6 +421,7 @@ Status SimDisk::sync_directory(std::string_view path) {
   if (!is_directory(path)) return fail(ErrorCode::kNotFound, "fsync {}: no such directory", path);
   add_to_digest(8, crc32c(path), 0);
   finish_call(call, options_.mean_sync_latency, 0);
+  busy_until_ += sync_delay_;
   if (call.should_crash) return crash_error();
   if (draw_fault(FaultKind::kSyncError, streams_.sync_error))
     return fail(ErrorCode::kIo, "fsync {}: input/output error", path);

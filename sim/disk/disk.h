@@ -125,6 +125,8 @@ class SimDisk final : public env::Disk {
   [[nodiscard]] Instant hung_until() const { return hung_until_; }
   // Calls begun until `until` take `factor` times as long.
   void slow_until(Instant until, uint64_t factor);
+  // Adds this to every sync, as on a throttled volume.
+  void throttle(Duration delay) { sync_delay_ = delay; }
   // Writes that would grow the disk beyond `bytes` fail with kNoSpace. Existing data is kept.
   void set_capacity(uint64_t bytes) { options_.capacity_bytes = bytes; }
   [[nodiscard]] uint64_t capacity() const { return options_.capacity_bytes; }
@@ -227,6 +229,7 @@ class SimDisk final : public env::Disk {
   uint64_t replacement_count_ = 0;  // incremented by replace()
   uint64_t incarnation_ = 1;        // handles opened in an earlier incarnation are invalid
   uint64_t lock_incarnation_ = 0;
+  Duration sync_delay_{};
 };
 
 }  // namespace conclave::sim

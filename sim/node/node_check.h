@@ -153,6 +153,7 @@ class NodeCheck {
   };
   // Call this before the first entry is applied. `observer` must outlive this object.
   void add_observer(Observer& observer) { observers_.push_back(&observer); }
+  void clear_observers() { observers_.clear(); }
   [[nodiscard]] const std::vector<Observer*>& observers() const { return observers_; }
 
   // A watcher's position in the event history.

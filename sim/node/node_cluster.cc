@@ -260,6 +260,7 @@ bool NodeCluster::is_caught_up(size_t node) {
 // --- Workloads
 
 void NodeCluster::start_workloads() {
+  if (knobs_.rolling_upgrade_after > Duration()) schedule_rolling_upgrade();
   for (const auto& each : workloads_) each->start();
 }
 
@@ -469,7 +470,6 @@ void NodeCluster::start_clients() {
   session_clients_.start();
   check_lease_expiry();
   run_admin_action();
-  if (knobs_.rolling_upgrade_after > Duration()) schedule_rolling_upgrade();
   start_workloads();
 }
 

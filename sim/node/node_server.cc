@@ -407,6 +407,10 @@ void NodeServer::on_frame(NodeId from, ByteView frame) {
   schedule_turn();
 }
 
+void NodeServer::on_frame_arriving(NodeId from) {
+  if (!is_dead_ && replica_ != nullptr) replica_->on_frame_arriving(now(), member_id_of_peer(from));
+}
+
 void NodeServer::on_link_up(NodeId peer) {
   linked_peers_.insert(peer);
   if (is_dead_ || replica_ == nullptr) return;

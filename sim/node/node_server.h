@@ -109,6 +109,7 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost 
 
   // --- env::NetworkReceiver
   void on_frame(NodeId from, ByteView frame) override;
+  void on_frame_arriving(NodeId from) override;
   void on_link_up(NodeId peer) override;
   void on_link_broken(NodeId peer) override;
 

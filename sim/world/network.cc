@@ -88,6 +88,7 @@ void SimNetwork::send(size_t from, NodeId to_id, env::Lane lane, std::string byt
   if (decisions_.decide(on.streams.delayed, options_.faults_per_million[FaultKind::kMessageDelayed], 1'000'000)) {
     delay += decisions_.detail(on.streams.delayed).between(Duration(0), options_.long_delay_max);
   }
+  delay += on.extra_delay + transmit(from, to, frame.bytes.size());
   Instant arrives_at = scheduler_.now() + delay;
   if (arrives_at < on.clogged_until) arrives_at = on.clogged_until + delay;
   Instant& last_arrival = on.last_arrival[static_cast<size_t>(lane)];
@@ -123,6 +124,17 @@ void SimNetwork::send(size_t from, NodeId to_id, env::Lane lane, std::string byt
     }
   }
   schedule_arrival(index, arrives_at);
+}
+
+Duration SimNetwork::transmit(size_t from, size_t to, size_t bytes) {
+  Link& on = link(from, to);
+  if (on.bandwidth == 0 || nodes_[to]->receiver == nullptr) return {};
+  const Instant begin = std::max(on.busy_until, scheduler_.now());
+  on.busy_until = begin + Duration(std::chrono::seconds(1)) * static_cast<int64_t>(bytes) / on.bandwidth;
+  for (Instant at = begin + env::kFrameArrivingInterval; at < on.busy_until; at += env::kFrameArrivingInterval)
+    scheduler_.schedule(*nodes_[to]->gate, at,
+                        [this, from, to] { nodes_[to]->receiver->on_frame_arriving(id_of(from)); });
+  return on.busy_until - scheduler_.now();
 }
 
 void SimNetwork::schedule_arrival(uint32_t index, Instant arrives_at) {

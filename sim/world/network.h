@@ -97,6 +97,10 @@ class SimNetwork {
   // Ends all link faults between the selected nodes and releases their delayed frames. Other links are unchanged.
   void heal(const std::vector<bool>& among);
 
+  // These two describe a link, and are no faults, so heal() leaves them. All lanes share the bandwidth.
+  void set_extra_delay(size_t from, size_t to, Duration delay) { link(from, to).extra_delay = delay; }
+  void set_bandwidth(size_t from, size_t to, int64_t bytes_per_second) { link(from, to).bandwidth = bytes_per_second; }
+
   // If a filter is set, frames for which it returns false are dropped and counted.
   using Filter = std::function<bool(size_t from, size_t to, env::Lane lane, ByteView frame)>;
   void set_filter(Filter filter) { filter_ = std::move(filter); }
@@ -133,6 +137,9 @@ class SimNetwork {
     uint64_t connection_epoch = 0;  // incremented to cancel a scheduled connect or break; stored like `up`
     bool is_connecting = false;
     Instant clogged_until{};
+    Duration extra_delay{};
+    int64_t bandwidth = 0;  // in bytes per second, or zero for no limit
+    Instant busy_until;
     uint64_t flap_epoch = 0;
     size_t frames_in_flight = 0;
     size_t bytes = 0;
@@ -158,6 +165,8 @@ class SimNetwork {
   Link& link(size_t from, size_t to) { return links_[from * nodes_.size() + to]; }
   [[nodiscard]] const Link& link(size_t from, size_t to) const { return links_[from * nodes_.size() + to]; }
   void send(size_t from, NodeId to, env::Lane lane, std::string frame);
+  // Queues the bytes behind the earlier ones, and returns the time until the last has left.
+  Duration transmit(size_t from, size_t to, size_t bytes);
   void schedule_arrival(uint32_t index, Instant arrives_at);
   void on_frame_arrived(uint32_t index);
   void deliver(uint32_t index);

@@ -31,6 +31,7 @@ std::optional<int64_t> election_read_revision(const NodeCheck::AppliedCommand& c
     const bool is_of_line = guard.kind == keyspace::Guard::Kind::kCompare && guard.compare.key == prefix &&
                             guard.compare.result == keyspace::CompareResult::kLess;
     if (is_of_line) read_revision = guard.compare.expected_number() - 1;
+    if (guard.kind == keyspace::Guard::Kind::kNoNewerClaim && guard.key == prefix) read_revision = guard.number;
   }
   return puts ? read_revision : std::nullopt;
 }

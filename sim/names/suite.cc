@@ -1,0 +1,176 @@
+#include "sim/names/suite.h"
+
+#include <array>
+#include <memory>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "conclave/v1/session.pb.h"
+#include "etcd/rpc.pb.h"
+#include "sim/names/holders.h"
+#include "sim/node/node_suite.h"
+#include "sim/run/swarm.h"
+
+namespace conclave::sim {
+namespace {
+
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+
+class NestedNames final : public Workload {
+ public:
+  // With `forces_release`, the operator uses the call that deletes a claim after one TTL.
+  NestedNames(World& world, NodeCluster& cluster, bool forces_release, RunResult& result)
+      : context_{.world = world,
+                 .cluster = cluster,
+                 .result = result,
+                 .on_granted = [this](const NameHolder& holder) { check_exclusion(holder); }},
+        cluster_(cluster),
+        random_(world.decisions().generator("names")),
+        forces_release_(forces_release) {
+    // The usual checkers know neither these clients nor their names.
+    cluster.check().clear_observers();
+    using enum HolderRole::Kind;
+    random_.shuffle(std::span<std::string>(names_));
+    const auto& [lock, tried, election, group, queue] = names_;
+    // etcd's recipe waits for every older key below its name, so it gets a leaf.
+    const std::string leaf = draw_name() + "/leaf";
+    for (const HolderRole& role :
+         std::to_array<HolderRole>({{.kind = kLock, .name = lock},
+                                    {.kind = kLock, .name = lock, .is_deaf = true},
+                                    {.kind = kSoleTry, .name = tried},
+                                    {.kind = kElection, .name = election},
+                                    {.kind = kElection, .name = election},
+                                    {.kind = kElection, .name = election, .is_deaf = true},
+                                    {.kind = kProducer, .name = queue},
+                                    {.kind = kMember, .name = group},
+                                    {.kind = random_.coin() ? kLock : kElection, .name = group},
+                                    {.kind = kEtcdLock, .name = leaf},
+                                    {.kind = kLock, .name = leaf}})) {
+      holders_.push_back(make_holder(context_, role, random_.fork()));
+    }
+  }
+
+  void start() override {
+    if (random_.chance(1, 3)) crowd_batches_left_ = kCrowdBatches;
+    step();
+  }
+  void begin_liveness_phase() override { healed_at_ = context_.world.now(); }
+  [[nodiscard]] std::string describe_pending_work() const override {
+    for (const auto& holder : holders_) {
+      if (holder->last_answered_at <= healed_at_)
+        return fmt::format("{:x} waits for {}", holder->lease, holder->role.name);
+    }
+    return {};
+  }
+
+ private:
+  // Together they are more keys than release 0.4 looks past.
+  static constexpr int kCrowdBatches = 36;
+  static constexpr int kKeysPerBatch = 128;
+
+  const std::string& draw_name() { return names_.at(random_.below(names_.size())); }
+
+  void step() {
+    for (const auto& holder : holders_) holder->step();
+    write_beside();
+    if (crowd_batches_left_ > 0 && cluster_.leader() != SIZE_MAX) add_to_crowd();
+    if (healed_at_ == kNever && random_.chance(1, 20)) break_claim(*holders_[random_.below(holders_.size())]);
+    context_.world.scheduler().schedule(context_.world.now() + milliseconds(20), [this] { step(); });
+  }
+
+  void write_beside() {
+    const size_t node = cluster_.pick_server();
+    const std::string key = draw_name() + "/busy" + cluster_.next_value();
+    cluster_.put(node, key, "", {}, [this, node, key](const NodeResponse&) { cluster_.erase(node, key); });
+  }
+
+  void add_to_crowd() {
+    etcdserverpb::TxnRequest request;
+    for (int i = 0; i < kKeysPerBatch; ++i)
+      request.add_success()->mutable_request_put()->set_key(fmt::format("a/b/c/{}-{}", crowd_batches_left_, i));
+    --crowd_batches_left_;
+    cluster_.call(cluster_.leader(), "/etcdserverpb.KV/Txn", request, count_if_ok("batches of older keys"));
+  }
+
+  void break_claim(const NameHolder& victim) {
+    if (!victim.is_working()) return;
+    const size_t node = cluster_.pick_server();
+    const NameHolder& other = *holders_[random_.below(holders_.size())];
+    NodeCluster::CallId call = 0;
+    if (victim.role.kind == HolderRole::Kind::kElection && other.role.name == victim.role.name) {
+      v1::BreakTerm request;
+      request.set_name(victim.role.name);
+      request.set_token(victim.token);
+      request.set_to(other.lease);
+      call = cluster_.call(node, "/conclave.v1.Elections/Break", request, count_if_ok("terms broken"));
+    } else {
+      // ForceRelease has the same two fields.
+      v1::BreakLock request;
+      request.set_name(victim.role.name);
+      request.set_token(victim.token);
+      const bool listens = !victim.role.is_deaf && victim.role.kind != HolderRole::Kind::kEtcdLock;
+      call = cluster_.call(node, forces_release_ ? "/conclave.v1.Locks/ForceRelease" : "/conclave.v1.Locks/Break",
+                           request, count_if_ok(listens ? "willing holders broken" : "deaf holders broken"));
+    }
+    context_.world.scheduler().schedule(context_.world.now() + random_.exponential(seconds(10)),
+                                        [this, call] { cluster_.cancel(call); });
+  }
+
+  NodeCluster::Done count_if_ok(const char* what) {
+    return [this, what](const NodeResponse& answer) { context_.result.counts[what] += answer.is_ok() ? 1 : 0; };
+  }
+
+  // No break excuses an overlap.
+  void check_exclusion(const NameHolder& granted) {
+    ++context_.result.counts["grants"];
+    const auto holds = [](const NameHolder& each) {
+      return each.is_working() && each.role.kind != HolderRole::Kind::kMember;
+    };
+    for (const auto& other : holders_) {
+      if (other.get() == &granted || other->role.name != granted.role.name || !holds(granted) || !holds(*other))
+        continue;
+      cluster_.check().report_violation(
+          fmt::format("{} has two holders, with the tokens {} and {}", granted.role.name, other->token, granted.token));
+    }
+  }
+
+  const NameHolder::Context context_;
+  NodeCluster& cluster_;
+  Random random_;
+  const bool forces_release_;
+  std::array<std::string, 5> names_{"a", "a/b", "a/b/c", "a/b/d", "a/e"};
+  std::vector<std::unique_ptr<NameHolder>> holders_;
+  int crowd_batches_left_ = 0;
+  Instant healed_at_ = kNever;
+};
+
+RunResult run_names(RunContext& context) {
+  SwarmLimits limits = SwarmLimits::everything();
+  limits.allowed[FaultKind::kDriftBeyondBound] = false;
+  const SwarmParameters parameters = draw_swarm_parameters(
+      context.seed, {.nodes_min = 3, .nodes_max = 5, .allowed = limits.allowed, .unbounded_damage_percent = 0});
+  NodeKnobs knobs;
+  knobs.storage.segment_bytes = uint64_t{1} << 20;
+  knobs.replica.snapshot_threshold_bytes = uint64_t{128} << 10;
+  knobs.workloads.push_back(workload<NestedNames>(context.setting("force-release", 0) != 0));
+  if (context.seed % 3 == 0) {
+    knobs.old_feature_level = node::kFeatureLevelMax - 1;
+    knobs.rolling_upgrade_after = context.time / 2;
+  }
+  return run_workloads(context, parameters, knobs, std::nullopt);
+}
+
+}  // namespace
+
+void add_names_suite() {
+  add_suite({.name = "names",
+             .description = "nested names of locks, elections, groups and queues, and breaks of deaf holders",
+             .run = &run_names,
+             .expected_counts = {"batches of older keys", "clashes refused", "deaf holders broken", "tasks put",
+                                 "terms broken", "willing holders broken"},
+             .default_last_seed = 100});
+}
+
+}  // namespace conclave::sim

@@ -1,0 +1,8 @@
+// The suite `names`: locks, elections, groups, queues and busy keys have nested names, and holders are broken.
+#pragma once
+
+namespace conclave::sim {
+
+void add_names_suite();
+
+}  // namespace conclave::sim
