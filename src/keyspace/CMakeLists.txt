@@ -1,7 +1,7 @@
 conclave_library(conclave_keyspace
   SOURCES tables/clearance.cc commands/command.cc common/compare.cc commands/condition_evaluator.cc common/conflicts.cc common/errors.cc commands/execution.cc history_budget.cc interface.cc
     commands/internal_command.cc
-    common/key_set.cc store/key_tree.cc store/key_tree_search.cc keyspace.cc tables/namespace_count.cc tables/namespaces.cc store/pool.cc common/requests.cc snapshot.cc store/store.cc
+    common/key_set.cc store/key_tree.cc store/key_tree_leases.cc store/key_tree_search.cc keyspace.cc tables/namespace_count.cc tables/namespaces.cc store/pool.cc common/requests.cc snapshot.cc store/store.cc
     store/range_read.cc tables/tables.cc store/txn_read.cc commands/validate.cc watch/watch_hub.cc watch/watch_registry.cc watch/watch_stream.cc common/wire.cc commands/purpose.cc
   DEPENDS conclave_base conclave_proto
   PRIVATE_NAMES kFormatVersion)
@@ -18,7 +18,7 @@ conclave_test(keyspace_model_test CPU_BOUND
   TIMEOUT 600 NIGHTLY "Shards/*/2:Shards/*/3:Shards/*/4:Shards/*/5:Shards/*/6:Shards/*/7")
 
 conclave_test(keyspace_test
-  SOURCES interface_test.cc common/key_set_test.cc store/key_tree_test.cc keyspace_test.cc store/range_cost_test.cc common/requests_test.cc watch/watch_test.cc
+  SOURCES interface_test.cc common/key_set_test.cc store/key_tree_leases_test.cc store/key_tree_test.cc keyspace_test.cc store/range_cost_test.cc common/requests_test.cc watch/watch_test.cc
     commands/purpose_test.cc tables/namespaces_test.cc
   DEPENDS conclave_keyspace_model
   LONG "Namespaces.TheRangesAreExactly*")

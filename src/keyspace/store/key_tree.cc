@@ -297,6 +297,12 @@ KeyTree::SubtreeTotals KeyTree::node_totals(const void* node, uint32_t height) c
   return sum;
 }
 
+void KeyTree::set_child(Inner& parent, uint32_t at, void* child, uint32_t height) const {
+  parent.children[at] = child;
+  parent.totals[at] = node_totals(child, height);
+  parent.leased_totals[at] = node_leased_totals(child, height);
+}
+
 void KeyTree::free_inner(Inner* inner) {
   free_revision_list(*inner);
   pool_.free(inner, sizeof(Inner));
@@ -379,6 +385,7 @@ void KeyTree::insert(Path& path, Key* key, int64_t create) {
     right->count = kFanout - keep;
     std::copy(leaf->keys + keep, leaf->keys + kFanout, right->keys);
     std::copy(leaf->create_revisions + keep, leaf->create_revisions + kFanout, right->create_revisions);
+    std::copy(leaf->lease_depths + keep, leaf->lease_depths + kFanout, right->lease_depths);
     leaf->count = keep;
     right->next = leaf->next;
     right->previous = leaf;
@@ -401,11 +408,13 @@ void KeyTree::insert(Path& path, Key* key, int64_t create) {
   open_gap(leaf->key_heads, leaf->count, at);
   open_gap(leaf->keys, leaf->count, at);
   open_gap(leaf->create_revisions, leaf->count, at);
+  open_gap(leaf->lease_depths, leaf->count, at);
   const uint64_t hash = hash_bytes(bytes, 0);
   recent_key_for(hash) = {.hash = hash, .key = key};
   ++leaf->count;
   leaf->keys[at] = key;
   leaf->create_revisions[at] = 0;
+  leaf->lease_depths[at] = kNotLeased;
   if (fits) {
     leaf->key_heads[at] = key_head_of(bytes, leaf->prefix_length);
   } else {
@@ -421,11 +430,9 @@ void KeyTree::insert_into_parent(Path& path, uint32_t level, void* left, void* r
   if (level == 0) {
     Inner* root = new (pool_.allocate(sizeof(Inner))) Inner;
     root->count = 2;
-    root->children[0] = left;
-    root->children[1] = right;
     root->separators[1] = separator;
-    root->totals[0] = node_totals(left, height);
-    root->totals[1] = node_totals(right, height);
+    set_child(*root, 0, left, height);
+    set_child(*root, 1, right, height);
     rebuild_heads(*root, 1);
     root_ = root;
     ++height_;
@@ -434,7 +441,7 @@ void KeyTree::insert_into_parent(Path& path, uint32_t level, void* left, void* r
   }
   Inner* inner = path.steps_[level - 1].node;
   uint32_t at = path.steps_[level - 1].child + 1;
-  inner->totals[at - 1] = node_totals(left, height);
+  set_child(*inner, at - 1, left, height);
   if (inner->count == kFanout) {
     uint32_t keep = at == kFanout ? kFanout - 2 : kFanout / 2;
     Inner* sibling = new (pool_.allocate(sizeof(Inner))) Inner;
@@ -442,6 +449,7 @@ void KeyTree::insert_into_parent(Path& path, uint32_t level, void* left, void* r
     std::copy(inner->children + keep, inner->children + kFanout, sibling->children);
     std::copy(inner->separators + keep, inner->separators + kFanout, sibling->separators);
     std::copy(inner->totals + keep, inner->totals + kFanout, sibling->totals);
+    std::copy(inner->leased_totals + keep, inner->leased_totals + kFanout, sibling->leased_totals);
     Separator* up = inner->separators[keep];
     inner->count = keep;
     free_revision_list(*inner);
@@ -453,10 +461,10 @@ void KeyTree::insert_into_parent(Path& path, uint32_t level, void* left, void* r
     open_gap(target->children, target->count, at);
     open_gap(target->separators, target->count, at);
     open_gap(target->totals, target->count, at);
+    open_gap(target->leased_totals, target->count, at);
     ++target->count;
-    target->children[at] = right;
     target->separators[at] = separator;
-    target->totals[at] = node_totals(right, height);
+    set_child(*target, at, right, height);
     rebuild_heads(*inner, 1);
     rebuild_heads(*sibling, 1);
     insert_into_parent(path, level - 1, inner, sibling, up);
@@ -465,10 +473,10 @@ void KeyTree::insert_into_parent(Path& path, uint32_t level, void* left, void* r
   open_gap(inner->children, inner->count, at);
   open_gap(inner->separators, inner->count, at);
   open_gap(inner->totals, inner->count, at);
+  open_gap(inner->leased_totals, inner->count, at);
   ++inner->count;
-  inner->children[at] = right;
   inner->separators[at] = separator;
-  inner->totals[at] = node_totals(right, height);
+  set_child(*inner, at, right, height);
   rebuild_heads(*inner, 1);
 }
 
@@ -481,6 +489,7 @@ void KeyTree::erase(Path& path) {
   close_gap(leaf->key_heads, leaf->count, path.index_in_leaf_);
   close_gap(leaf->keys, leaf->count, path.index_in_leaf_);
   close_gap(leaf->create_revisions, leaf->count, path.index_in_leaf_);
+  close_gap(leaf->lease_depths, leaf->count, path.index_in_leaf_);
   --leaf->count;
   path.key_found_ = false;
   if (path.depth_ == 0) return;
@@ -507,6 +516,7 @@ void KeyTree::remove_child(Path& path, uint32_t level) {
   }
   close_gap(inner->children, inner->count, at);
   close_gap(inner->totals, inner->count, at);
+  close_gap(inner->leased_totals, inner->count, at);
   --inner->count;
   if (inner->count == 0) {
     ASSERT_CMP(level, >, 1u);
@@ -538,11 +548,13 @@ void KeyTree::merge_leaf(Path& path) {
   if (left->count + right->count > kFanout * 3 / 4) return;
   std::copy(right->keys, right->keys + right->count, left->keys + left->count);
   std::copy(right->create_revisions, right->create_revisions + right->count, left->create_revisions + left->count);
+  std::copy(right->lease_depths, right->lease_depths + right->count, left->lease_depths + left->count);
   left->count += right->count;
   left->next = right->next;
   if (left->next != nullptr) left->next->previous = left;
   rebuild_heads(*left, 0);
   step.node->totals[step.child].add(step.node->totals[step.child + 1]);
+  step.node->leased_totals[step.child].add(step.node->leased_totals[step.child + 1]);
   pool_.free(right, sizeof(Leaf));
   ++path.steps_[path.depth_ - 1].child;
   remove_child(path, path.depth_);
@@ -605,6 +617,7 @@ bool KeyTree::check_subtree(const void* node, uint32_t height, const ByteView* l
       if (i > 0 && leaf->bytes(i - 1) >= leaf->bytes(i)) return false;
       const Version* head = leaf->keys[i]->head;
       if (leaf->create_revisions[i] != (head->is_tombstone() ? 0 : head->create)) return false;
+      if (leaf->lease_depths[i] != (head->lease() == 0 ? kNotLeased : depth_of(leaf->bytes(i)))) return false;
     }
     return true;
   }
@@ -628,9 +641,8 @@ bool KeyTree::check_subtree(const void* node, uint32_t height, const ByteView* l
     if (!check_subtree(inner->children[i], height - 1, i > 0 ? &begin : low, i + 1 < inner->count ? &end : high)) {
       return false;
     }
-    SubtreeTotals totals = node_totals(inner->children[i], height - 1);
-    if (totals.live_keys != inner->totals[i].live_keys || totals.oldest != inner->totals[i].oldest ||
-        totals.newest != inner->totals[i].newest) {
+    if (inner->totals[i] != node_totals(inner->children[i], height - 1) ||
+        inner->leased_totals[i] != node_leased_totals(inner->children[i], height - 1)) {
       return false;
     }
   }

@@ -6,6 +6,9 @@
 // that query, each parent of leaves builds a sorted list of the create revisions of its roughly 2,000 keys on first
 // use.
 //
+// A second total covers only those leased keys of a subtree that have the fewest slashes. No key below NAME/ has fewer
+// than a direct child, so this finds the claims of a lock without looking at any other key.
+//
 // A node stores the "head" of each key: the eight bytes after the node's common prefix. A lookup therefore compares
 // integers and reads only one or two keys. The tree does not own the keys, and its nodes belong to the pool. Not
 // thread-safe.
@@ -34,6 +37,16 @@ class KeyTree {
     int64_t oldest = INT64_MAX;
     int64_t newest = 0;
     void add(const SubtreeTotals& other);
+    friend bool operator==(const SubtreeTotals&, const SubtreeTotals&) = default;
+  };
+  // A key's depth is its number of slashes, up to one less than this, which stands for a key without a lease.
+  static constexpr uint16_t kNotLeased = UINT16_MAX;
+  [[nodiscard]] static uint16_t depth_of(ByteView key);
+  struct LeasedTotals {
+    uint16_t depth = kNotLeased;
+    SubtreeTotals keys;  // the leased keys of that depth
+    void add(const LeasedTotals& other);
+    friend bool operator==(const LeasedTotals&, const LeasedTotals&) = default;
   };
 
   struct Leaf;
@@ -89,6 +102,8 @@ class KeyTree {
   void insert(Path& path, Key* key, int64_t create);
   // Updates the create revision of the key at `path`. Pass 0 when the key is deleted.
   void set_create_revision(const Path& path, int64_t create);
+  // Records whether the live key at `path` has a lease. It must lose it before its create revision changes.
+  static void set_leased(const Path& path, bool is_leased);
   // Removes the key at `path`, whose create revision must be 0.
   void erase(Path& path);
   // Moves `path`, which must point at a key, to the next key. Returns false at the end.
@@ -98,6 +113,13 @@ class KeyTree {
   [[nodiscard]] bool seek(ByteView key, Path& path) const;
 
   [[nodiscard]] SubtreeTotals totals(const KeyRange& range) const;
+
+  // These three are about the leased keys directly below `prefix`, which must end with a slash.
+  [[nodiscard]] SubtreeTotals leased_children_totals(ByteView prefix) const;
+  // Returns up to `count` of them in order of create revision.
+  [[nodiscard]] std::vector<Key*> oldest_leased_children(ByteView prefix, size_t count) const;
+  // Returns up to `count` of them in key order, from the key `from` on.
+  [[nodiscard]] std::vector<Key*> leased_children(ByteView prefix, ByteView from, size_t count) const;
 
   // Selects the live keys created in [create_revision_min, create_revision_max] and orders them by create revision.
   // Ties are always broken by ascending key.
@@ -129,6 +151,8 @@ class KeyTree {
   [[nodiscard]] Separator* separator_between(ByteView left, ByteView right);
   void free_separator(Separator* separator);
   [[nodiscard]] SubtreeTotals node_totals(const void* node, uint32_t height) const;
+  [[nodiscard]] static LeasedTotals node_leased_totals(const void* node, uint32_t height);
+  void set_child(Inner& parent, uint32_t at, void* child, uint32_t height) const;
   void add_range_totals(const void* node, uint32_t height, const KeyRange& range, bool open_left, bool open_right,
                         SubtreeTotals& sum) const;
   void free_inner(Inner* inner);

@@ -36,6 +36,7 @@ struct KeyTree::Leaf {
   uint64_t key_heads[kFanout];  // the eight key bytes after the common prefix, big-endian and zero-padded
   Key* keys[kFanout];
   int64_t create_revisions[kFanout];
+  uint16_t lease_depths[kFanout];  // kNotLeased for a key without a lease
   [[nodiscard]] ByteView bytes(uint32_t at) const { return keys[at]->bytes(); }
   [[nodiscard]] bool is_live(uint32_t at) const { return create_revisions[at] != 0; }
 };
@@ -49,6 +50,7 @@ struct KeyTree::Inner {
   Separator* separators[kFanout];  // keys of child i-1 < separators[i] <= keys of child i; [0] is unused
   void* children[kFanout];
   SubtreeTotals totals[kFanout];
+  LeasedTotals leased_totals[kFanout];
   [[nodiscard]] ByteView bytes(uint32_t at) const { return separators[at]->bytes(); }
   [[nodiscard]] bool is_live(uint32_t at) const { return totals[at].live_keys > 0; }
 };

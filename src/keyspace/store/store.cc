@@ -113,6 +113,7 @@ Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, 
   } else if (!live_keys) {
     tree_.set_create_revision(path, revision);
   }
+  if (lease != 0 || (live_keys && before->lease() != 0)) KeyTree::set_leased(path, lease != 0);
   if (live_keys) {
     live_digest_ -= hash_version(before);
     history_bytes_ += before->allocated_bytes();
@@ -143,6 +144,7 @@ Version* Store::delete_key(const KeyTree::Path& path, int64_t revision) {
   live_digest_ -= hash_version(before);
   history_bytes_ += before->allocated_bytes() + version->allocated_bytes();
   live_bytes_ -= live_size(before);
+  if (before->lease() != 0) KeyTree::set_leased(path, false);
   tree_.set_create_revision(path, 0);
   append_to_event_log(version);
   return version;
@@ -274,6 +276,7 @@ bool Store::load_version(Key* key, const LoadedVersion& loaded) {
     key->head = version;
     tree_.find(key->bytes(), scratch_path_);
     tree_.insert(scratch_path_, key, loaded.create);
+    KeyTree::set_leased(scratch_path_, loaded.lease != 0);
     if (!loaded.tombstone) {
       live_digest_ += hash_version(version);
       live_bytes_ += live_size(version);
