@@ -26,7 +26,7 @@ target_link_libraries(conclave_api PRIVATE nlohmann_json::nlohmann_json)
 conclave_test(api_test
   SOURCES call/overload_test.cc admission/alarms_test.cc cluster/cluster_test.cc errors_test.cc etcd/kv_test.cc etcd/lease_test.cc
     etcd/lock_test.cc etcd/watch_test.cc json/json_test.cc monitoring/monitoring_test.cc
-    auth/access_test.cc call/logins_test.cc native/groups_test.cc native/inspection_test.cc native/operators_test.cc native/pools_test.cc
+    auth/access_test.cc call/logins_test.cc native/groups_test.cc native/inspection_test.cc native/names_test.cc native/operators_test.cc native/pools_test.cc
     native/queues_test.cc native/session_events_test.cc native/session_streams_test.cc native/sessions_test.cc
     json/batch_test.cc json/plain_json_test.cc native/schedules_test.cc
   DEPENDS conclave_api)

@@ -212,6 +212,8 @@ std::vector<Method> make_methods() {
        needs::or_monitor<needs::read_below<&v1::DescribeLock::name>>, kExempt, kReadOnly},
       {"/conclave.v1.Locks/List", inspection<coordination::kListLocks>,
        needs::or_monitor<needs::list_prefix<&v1::ListLocks::prefix>>, kExempt, kReadOnly},
+      {"/conclave.v1.Locks/Break", inspection<coordination::kBreakLock>, needs::write_below<&v1::BreakLock::name>,
+       kCoordination, kAudited},
       {"/conclave.v1.Locks/ForceRelease", inspection<coordination::kForceRelease>,
        needs::write_below<&v1::ForceReleaseLock::name>, kCoordination, kAudited},
       {"/conclave.v1.Locks/RequestRelease", inspection<coordination::kRequestRelease>,
@@ -229,6 +231,8 @@ std::vector<Method> make_methods() {
        needs::or_monitor<needs::read_below<&v1::DescribeElection::name>>, kExempt, kReadOnly},
       {"/conclave.v1.Elections/List", inspection<coordination::kListElections>,
        needs::or_monitor<needs::list_prefix<&v1::ListElections::prefix>>, kExempt, kReadOnly},
+      {"/conclave.v1.Elections/Break", inspection<coordination::kBreakTerm>,
+       needs::read_write_below<&v1::BreakTerm::name>, kCoordination, kAudited},
       {"/conclave.v1.Elections/HandOver", inspection<coordination::kHandOver>,
        needs::read_write_below<&v1::HandOverElection::name>, kCoordination, kAudited},
 

@@ -177,7 +177,7 @@ expect 0 setting feature-level hold --endpoints "$endpoint"
 "$conclave" settings --endpoints "$endpoint" | grep -q '^feature-level *9, held '
 "$conclave" status --endpoints "$endpoint" | grep -q '^note: the feature level is held at 9'
 expect 0 setting feature-level raise --endpoints "$endpoint"
-"$conclave" settings -o json --endpoints "$endpoint" | grep -q '"feature_level":"9","hold_feature_level":false'
+"$conclave" settings -o json --endpoints "$endpoint" | grep -q '"feature_level":"10","hold_feature_level":false'
 expect 0 setting quota 3GiB --endpoints "$endpoint"
 "$conclave" settings --endpoints "$endpoint" | grep -q '^quota *3GiB '
 "$conclave" settings -o json --endpoints "$endpoint" | grep -q '"quota_bytes":"3221225472"'

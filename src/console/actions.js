@@ -1,5 +1,5 @@
 // Buttons that change the cluster, the dialog that asks first, and the message that tells what happened.
-import { ApiError, settings } from './api.js';
+import { ApiError, call, settings } from './api.js';
 import { byId, h, patch } from './dom.js';
 import { refreshAll } from './poll.js';
 import { commands, mark } from './widgets.js';
@@ -22,6 +22,18 @@ export function actionButton(label, subject, onclick) {
 /** @param {string} name @param {string} label */
 export function textField(name, label) {
 	return h('label.field', label, h('input', { name, type: 'text', maxlength: '256', autocomplete: 'off' }));
+}
+
+/** @param {string} name @param {string} label */
+export function tickField(name, label) {
+	return h('label.tick', h('input', { name, type: 'checkbox' }), label);
+}
+
+/** Says what a break without an overlap costs, or why there is none. @param {string} name @param {string} [token] */
+export function planBreak(name, token) {
+	return call('/v1/lock/break', { name, token, dry_run: true }).then(
+		({ also_ends: more }) => ({ isSafe: true, text: `If it does not, its session ends${more ? `, and with it ${more}` : ''}.` }),
+		(error) => ({ isSafe: false, text: `It may go on working beside the next one. ${messageOf(error)}` }));
 }
 
 /** @param {string} name @param {string} label @param {[value: string, text: string][]} options */

@@ -1,6 +1,6 @@
 // Elections: who leads each, and who would be next.
 import { mayChange } from './access.js';
-import { actionButton, ask, selectField, textField } from './actions.js';
+import { actionButton, ask, planBreak, selectField, textField, tickField } from './actions.js';
 import { call, read } from './api.js';
 import { h } from './dom.js';
 import { age, command, count, hex, plural, since, toNumber } from './format.js';
@@ -71,7 +71,8 @@ function electionDetail(election) {
 }
 
 /** @param {Election} election */
-function handOver({ name, leader, leader_description: description, candidates = [] }) {
+async function handOver({ name, leader, leader_description: description, candidates = [] }) {
+	const { isSafe, text } = await planBreak(name, leader?.token);
 	const names = new Map(candidates.map((candidate) => [candidate.session, candidate.description || hex(candidate.session)]));
 	ask({
 		title: `Hand over ${name}`,
@@ -80,11 +81,13 @@ function handOver({ name, leader, leader_description: description, candidates = 
 				'Only the token protects what it writes.'),
 			selectField('to', 'New leader', [...names]),
 			textField('reason', 'Reason, for the leader and the log'),
+			isSafe && tickField('wait', `Instead, give it one TTL to stop. ${text}`),
 		],
 		verb: 'Hand over',
-		command: ({ to }) => command(`elections transfer --to ${hex(to)}`, name),
-		async run({ to, reason }, signal) {
-			const { held } = await call('/v1/election/hand_over', { name, token: leader?.token, to, reason }, signal);
+		command: ({ to, wait }) => command(`elections transfer --to ${hex(to)}${wait ? ' --wait' : ''}`, name),
+		async run({ to, reason, wait }, signal) {
+			const path = wait ? '/v1/election/break' : '/v1/election/hand_over';
+			const { held } = await call(path, { name, token: leader?.token, to, reason }, signal);
 			return held ? `${names.get(to)} now leads ${name}.` : `Nothing changed: that term of ${name} had already ended.`;
 		},
 	});

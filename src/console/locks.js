@@ -1,6 +1,6 @@
 // Locks: who holds each, since when, and who waits.
 import { mayChange } from './access.js';
-import { actionButton, ask, textField } from './actions.js';
+import { actionButton, ask, planBreak, textField, tickField } from './actions.js';
 import { call, RARE_READ_MS, read, unlessRefused } from './api.js';
 import { h } from './dom.js';
 import { age, command, count, duration, hex, plural, since, sum, toNumber } from './format.js';
@@ -65,6 +65,7 @@ function clientName(claim) {
 /** @param {LockClaim} claim */
 function client(claim) {
 	if (claim.is_delayed) return mark('warning', 'none (lock delay)');
+	if (!claim.key?.endsWith(`/${BigInt(claim.lease ?? 0).toString(16)}`)) return mark('warning', `${claim.key}, not a claim`);
 	return claim.is_session ? sessionLink(claim.lease, claim.description) : clientName(claim);
 }
 
@@ -140,21 +141,23 @@ function askToRelease(name, claim) {
 }
 
 /** The token ensures that only the holder whom the user saw can lose the lock. @param {string} name @param {LockClaim} claim */
-function forceRelease(name, claim) {
+async function forceRelease(name, claim) {
+	const { isSafe, text } = await planBreak(name, claim.token);
 	ask({
 		title: `Force the release of ${name}`,
 		content: [
 			h('p.banner.warning', h('span', h('strong', clientName(claim)),
 				' may still be writing. Only the token protects what the lock guards.')),
-			h('p', 'The holder gets one TTL to release the lock itself. Until then you can cancel.'),
+			h('p', 'The holder gets one TTL to release the lock itself. Until then you can cancel. ', text),
 			textField('reason', 'Reason, for the log'),
-			h('label.tick', h('input', { name: 'now', type: 'checkbox' }), 'Release it now, without waiting for the holder'),
+			tickField('now', 'Release it now, without waiting for the holder'),
 		],
 		mustType: name,
 		verb: 'Force release',
 		command: ({ now }) => command(`locks break --token ${claim.token}${now ? ' --now' : ''}`, name),
 		async run({ reason, now }, signal) {
-			const { held } = await call('/v1/lock/force_release', { name, token: claim.token, reason, now: Boolean(now) }, signal);
+			const path = isSafe && !now ? '/v1/lock/break' : '/v1/lock/force_release';
+			const { held } = await call(path, { name, token: claim.token, reason, ...now && { now: true } }, signal);
 			return held ? `Released ${name}.` : `Nothing changed: token ${claim.token} no longer holds ${name}.`;
 		},
 	});

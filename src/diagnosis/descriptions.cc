@@ -4,11 +4,30 @@
 
 #include <fmt/format.h>
 
+#include "base/claim_name.h"
 #include "text/plural.h"
+#include "text/quoting.h"
 
 namespace conclave::diagnosis {
 
+bool is_foreign(const v1::LockClaim& claim) {
+  return !claim.key().empty() && !claim.is_delayed() && !is_named_after_lease(claim.key(), LeaseId(claim.lease()));
+}
+
+std::string describe_foreign_key(const std::string& name, const v1::LockClaim& owner) {
+  return fmt::format("'{}' is blocked by the key '{}', which has a lease but is not a claim", name, owner.key());
+}
+
+std::string advice_on_foreign_key(const v1::LockClaim& owner) {
+  return fmt::format(
+      "It is a group's member, data, or a claim of another recipe. Give the lock or election a name of its own, or "
+      "keep "
+      "such keys one level deeper. If nothing needs the key: `conclave kv del {}`.",
+      quote_final_argument(owner.key()));
+}
+
 std::string describe_claim_client(const v1::LockClaim& claim) {
+  if (is_foreign(claim)) return fmt::format("the key '{}', which is not a claim", claim.key());
   if (claim.is_delayed()) return "an expired session, until its lock delay has passed";
   if (!claim.description().empty()) return claim.description();
   return fmt::format("{} {:x}", claim.is_session() ? "session" : "an etcd client with lease",

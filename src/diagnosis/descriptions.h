@@ -9,6 +9,11 @@
 
 namespace conclave::diagnosis {
 
+// Every leased key directly below a name takes a place in its line, also one that no lock or election has put there.
+[[nodiscard]] bool is_foreign(const v1::LockClaim& claim);
+[[nodiscard]] std::string describe_foreign_key(const std::string& name, const v1::LockClaim& owner);
+[[nodiscard]] std::string advice_on_foreign_key(const v1::LockClaim& owner);
+
 // Describes the client behind a lock claim: its session's description, or else its session id or etcd lease id.
 [[nodiscard]] std::string describe_claim_client(const v1::LockClaim& claim);
 // Explains in a few words why a pool item has no owner.

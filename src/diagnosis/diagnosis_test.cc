@@ -53,6 +53,15 @@ Texts summary(const Problems& problems) {
   return texts;
 }
 
+TEST(LockProblems, AForeignKeyIsNamedAtOnceAndNoBreakIsAdvised) {
+  v1::LockDescription lock = described({.name = "orders", .holders = {1}, .waiters = {2}, .waited_ms = 1});
+  lock.mutable_owner()->set_key("orders/17");
+  const Problems problems = lock_problems({ContendedLock(lock)}, kLongWaitMs);
+  ASSERT_EQ(summary(problems), Texts{"lock_blocked orders"});
+  EXPECT_TRUE(problems[0].finding().text().contains("'orders/17'"));
+  EXPECT_FALSE(problems[0].finding().what_to_do().contains("break"));
+}
+
 TEST(LockProblems, ADeadlockNamesItsClientsAndALockToBreak) {
   const Problems problems = problems_of({{"a", {1}, {2}}, {"b c", {2}, {1}}});
   ASSERT_EQ(summary(problems), Texts{"deadlock a"});

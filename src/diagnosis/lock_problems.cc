@@ -128,6 +128,11 @@ Problems lock_problems(const std::vector<ContendedLock>& locks, int64_t long_wai
   }
   for (size_t i = 0; i < locks.size(); ++i) {
     const ContendedLock& lock = locks[i];
+    if (is_foreign(lock.owner)) {
+      problems.push_back(make_problem({.kind = "lock", .name = lock.name}, kWarning, "lock_blocked",
+                                      describe_foreign_key(lock.name, lock.owner), advice_on_foreign_key(lock.owner)));
+      continue;
+    }
     if (is_deadlocked[i] || lock.longest_wait_ms < long_wait_ms) continue;
     problems.push_back(make_problem(
         {.kind = "lock", .name = lock.name}, kWarning, "long_wait",

@@ -18,7 +18,8 @@ Problems session_problems(const v1::SessionDescription& session, std::string_vie
   if (claim != session.claims().end()) {
     if (claim->kind() == v1::LOCK) subject = {.kind = "lock", .name = claim->name()};
     held = fmt::format("'{}'", claim->name());
-    if (session.claims_size() > 1) held += fmt::format(" and {} more", session.claims_size() - 1);
+    if (session.claims_size() > 1)
+      held += fmt::format(" and {}{} more", session.more_claims() ? "over " : "", session.claims_size() - 1);
   } else if (!prefix.empty()) {
     return {};
   }

@@ -14,6 +14,13 @@ KeyValue key_value(const Version* version) {
           .lease = LeaseId(version->lease())};
 }
 
+std::vector<KeyValue> key_values(const std::vector<Key*>& keys) {
+  std::vector<KeyValue> out;
+  out.reserve(keys.size());
+  for (const Key* key : keys) out.push_back(key_value(key->head));
+  return out;
+}
+
 }  // namespace
 
 std::optional<KeyValue> KeyspaceView::get(ByteView key) const {
@@ -42,10 +49,22 @@ std::vector<KeyValue> KeyspaceView::oldest_keys(const KeyRange& range, size_t co
   uint32_t units = UINT32_MAX;
   bool known = keyspace_.store().tree().first_by_create_revision(range, {}, count, units, first);
   ASSERT(known);
-  std::vector<KeyValue> out;
-  out.reserve(first.size());
-  for (const Key* key : first) out.push_back(key_value(key->head));
-  return out;
+  return key_values(first);
+}
+
+int64_t KeyspaceView::count_leased_children(ByteView prefix) const {
+  ASSERT(keyspace_.store().is_published());
+  return keyspace_.store().tree().leased_children_totals(prefix).live_keys;
+}
+
+std::vector<KeyValue> KeyspaceView::oldest_leased_children(ByteView prefix, size_t count) const {
+  ASSERT(keyspace_.store().is_published());
+  return key_values(keyspace_.store().tree().oldest_leased_children(prefix, count));
+}
+
+std::vector<KeyValue> KeyspaceView::leased_children(ByteView prefix, ByteView from, size_t count) const {
+  ASSERT(keyspace_.store().is_published());
+  return key_values(keyspace_.store().tree().leased_children(prefix, from, count));
 }
 
 std::optional<std::string> KeyspaceView::scan(const KeyRange& range, size_t keys_max,

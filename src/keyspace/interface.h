@@ -42,6 +42,11 @@ class View {
   [[nodiscard]] virtual std::optional<KeyValue> oldest(const KeyRange& range) const = 0;
   // Returns up to `count` keys in order of create revision. For the claims on a lock, this is fencing token order.
   [[nodiscard]] virtual std::vector<KeyValue> oldest_keys(const KeyRange& range, size_t count) const = 0;
+  // These three are about the leased keys directly below `prefix`, which must end with a slash. Other keys cost them no
+  // time. The last one returns keys in key order, from `from` on.
+  [[nodiscard]] virtual int64_t count_leased_children(ByteView prefix) const = 0;
+  [[nodiscard]] virtual std::vector<KeyValue> oldest_leased_children(ByteView prefix, size_t count) const = 0;
+  [[nodiscard]] virtual std::vector<KeyValue> leased_children(ByteView prefix, ByteView from, size_t count) const = 0;
   // Visits live keys in order until `visit` returns false or `keys_max` keys have been examined, of which only the
   // first can be a deleted one. Returns the key to resume from, or nullopt at the end of the range.
   virtual std::optional<std::string> scan(const KeyRange& range, size_t keys_max,
@@ -90,6 +95,9 @@ class KeyspaceView final : public View {
   [[nodiscard]] int64_t count(const KeyRange& range) const override;
   [[nodiscard]] std::optional<KeyValue> oldest(const KeyRange& range) const override;
   [[nodiscard]] std::vector<KeyValue> oldest_keys(const KeyRange& range, size_t count) const override;
+  [[nodiscard]] int64_t count_leased_children(ByteView prefix) const override;
+  [[nodiscard]] std::vector<KeyValue> oldest_leased_children(ByteView prefix, size_t count) const override;
+  [[nodiscard]] std::vector<KeyValue> leased_children(ByteView prefix, ByteView from, size_t count) const override;
   std::optional<std::string> scan(const KeyRange& range, size_t keys_max,
                                   const std::function<bool(const KeyValue&)>& visit) const override;
   [[nodiscard]] const Record* system_record(ByteView key) const override { return keyspace_.system_record(key); }

@@ -149,6 +149,7 @@ void Recorder::scan_state() {
   grants_ = {};
   lines_ = {};
   candidates_since_.clear();
+  broken_claims_.clear();
   clients_ = {};
   ready_since_.clear();
   recent_revisions_.clear();
@@ -322,6 +323,8 @@ void Recorder::on_record(const keyspace::RecordChange& change) {
     } else {
       candidates_since_.try_emplace(change.key, exact_now());
     }
+  } else if (change.key.starts_with(coordination::kExpireRecordPrefix)) {
+    note_break(ByteView(change.key).substr(coordination::kExpireRecordPrefix.size()), author());
   } else if (change.deleted && change.key.starts_with(coordination::kTaskTimerPrefix)) {
     const auto name = coordination::parse_task_record_key(change.key, coordination::kTaskTimerPrefix);
     const Version* const task =
@@ -345,7 +348,7 @@ void Recorder::on_leased_key(const Version& key, bool is_new) {
   const ByteView bytes = key.key->bytes();
   if (bytes.starts_with(kOwnershipKeyPrefix)) return add_owner(key, is_new);
   if (name_of(bytes).empty()) return;
-  if (coordination::is_named_after_lease(bytes, LeaseId(key.lease()))) return add_claim(key, true, is_new);
+  if (is_named_after_lease(bytes, LeaseId(key.lease()))) return add_claim(key, true, is_new);
   if (keyspace_->session(coordination::session_of(LeaseId(key.lease()))) != nullptr) {
     Grant& grant = add_grant(Kind::kMember, key, bytes);
     grant.line = &line_of(name_of(bytes));
@@ -367,7 +370,7 @@ void Recorder::on_changed_grant(Grant& grant, const Version& event) {
     Ending ending{.cause = Cause::kReplaced};
     if (std::optional<Ending> by_lease = ending_by_lease(grant)) {
       ending = std::move(*by_lease);
-      ending.detail = "a lock delay followed";
+      ending.detail += ending.detail.empty() ? "a lock delay followed" : "; a lock delay followed";
     } else if (event.lease() != 0) {
       ending.detail = client_of(LeaseId(event.lease())).description;
     }
@@ -426,11 +429,13 @@ void Recorder::erase(Grant& grant) {
     }
     touch(line);
   }
+  if (!broken_claims_.empty()) broken_claims_.erase(grant.key);
   grants_.erase(hash_of(grant.key), grant);
 }
 
 std::optional<Recorder::Ending> Recorder::ending_by_lease(const Grant& grant) const {
   if (keyspace_->effects().leases_ended.empty() || keyspace_->lease(grant.lease)) return std::nullopt;
+  if (const auto broken = broken_claims_.find(grant.key); broken != broken_claims_.end()) return broken->second;
   // Only the leader's own commands carry a term.
   if (header_.term != Term()) return Ending{.cause = Cause::kExpired};
   if (header_.kind == CommandKind::kLeaseExpire) return Ending{.cause = Cause::kKilled, .by = author()};
@@ -480,11 +485,20 @@ std::optional<Instant> Recorder::exact_now() const {
 
 // ---- Locks and elections ----
 
+void Recorder::note_break(ByteView claim, std::string by) {
+  const keyspace::Record* const record = keyspace_->system_record(coordination::expire_record_key(claim));
+  const Version* const key = record == nullptr ? nullptr : keyspace_->store().live_version(claim);
+  coordination::ReleaseRequestRecord request;
+  if (key == nullptr || !decode(record->value, request) || request.token != key->create) return;
+  broken_claims_[key->key] = {.cause = Cause::kBroken, .by = std::move(by), .detail = std::move(request.note)};
+}
+
 void Recorder::add_claim(const Version& key, bool is_on_own_lease, bool is_new) {
   const ByteView bytes = key.key->bytes();
   const keyspace::KeyspaceView view(*keyspace_);
   Grant& grant = add_grant(Kind::kLock, key, name_of(bytes));
   if (!is_on_own_lease) grant.state = Grant::State::kEnded;
+  if (!is_new) note_break(bytes, {});
   grant.since = exact_now();
   if (key.value_size > 0) grant.holder_limit = coordination::holder_limit_of(view, key_value_of(key));
   // A claim's record is written together with the claim.

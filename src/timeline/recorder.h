@@ -146,6 +146,7 @@ class Recorder {
 
   // ---- Locks and elections ----
   void add_claim(const Version& key, bool is_on_own_lease, bool is_new);
+  void note_break(ByteView claim, std::string by);
   [[nodiscard]] Line& line_of(ByteView name);
   void touch(Line& line);
   void grant_claim(Grant& claim);
@@ -197,6 +198,7 @@ class Recorder {
   ObjectTable<Line> lines_;
   std::vector<Line*> touched_lines_;
   std::unordered_map<std::string, std::optional<Instant>> candidates_since_;  // by the key of the candidate's record
+  std::unordered_map<const keyspace::Key*, Ending> broken_claims_;            // those whose lease is no longer renewed
   ObjectTable<Client> clients_;                                               // by session
   const Client etcd_client_;
   RecordEvents record_events_;

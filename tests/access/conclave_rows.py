@@ -250,6 +250,7 @@ ROWS = [
     row(SEE, "v1.Locks/Describe", named),
     row(SEE, "v1.Locks/List", lambda c: {"prefix": f"{c.name}/"}),
     row(any_user, "v1.Locks/List", variant="of all"),
+    row(WRITE, "v1.Locks/Break", lambda c: {**named(c), "token": 1}),
     row(WRITE, "v1.Locks/ForceRelease", lambda c: {**held_lock(c), "reason": "a test", "now": True}),
     row(WRITE, "v1.Locks/RequestRelease", held_lock),
 
@@ -262,6 +263,7 @@ ROWS = [
     row(SEE, "v1.Elections/Describe", named),
     row(SEE, "v1.Elections/List", lambda c: {"prefix": f"{c.name}/"}),
     row(any_user, "v1.Elections/List", variant="of all"),
+    row(BOTH, "v1.Elections/Break", lambda c: {**named(c), "token": 1, "to": 1}),
     row(BOTH, "v1.Elections/HandOver", lambda c: {**with_token(c), "to": 1}),
 
     *operation(WRITE, "v1.Groups/Join", "join", member),

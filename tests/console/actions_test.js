@@ -89,13 +89,15 @@ actionTest('a forced release needs the name, and passes the lock on', async (pag
 actionTest('without the tick the holder is asked first, and Escape cancels the wait', async (page) => {
   const holder = await cluster.openSession('host-a pid 4');
   const token = await holder.claim('patient');
+  await holder.claim('beside');
   const expectEvent = await listenTo(holder);
   await open(page, '#/locks?name=patient');
   await press(page, `Force release: token ${token}`);
+  await expectDialog(page, "its session ends, and with it the lock 'beside'");
   await type(page, 'to confirm', 'patient\n');
   await expectEvent(/release_requested/);
   await expectText(page.getByRole('dialog'), 'Waiting for the cluster…');
-  const cancelled = page.waitForEvent('requestfailed', (request) => request.url().endsWith('/force_release'));
+  const cancelled = page.waitForEvent('requestfailed', (request) => request.url().endsWith('/break'));
   await page.keyboard.press('Escape');
   await cancelled;
   await expectOutcome(page, 'Cancelled.');
@@ -109,6 +111,7 @@ actionTest('a forced release spares a holder that came after the dialog was open
   const next = await (await cluster.openSession('host-b pid 6')).claim('raced');
   await open(page, '#/locks?name=raced');
   await press(page, `Force release: token ${token}`);
+  await expectDialog(page, 'one TTL');
   await first.call('/v1/lock/release', { release: { name: 'raced', token } });
   await expectFacts(page, { Token: next });
   await type(page, 'Release it now', ' ');
@@ -138,6 +141,7 @@ actionTest('a term is handed to the chosen candidate', async (page) => {
   await sessions[2].campaign('chair');
   await open(page, '#/elections?name=chair');
   await press(page, 'Hand over: chair');
+  await expectDialog(page, 'give it one TTL to stop');
   await page.keyboard.press('ArrowDown');
   await expectDialog(page, `conclave elections transfer --to ${sessions[2].hex} chair`);
   await press(page, 'Hand over');

@@ -59,7 +59,7 @@ interface Namespace extends Named {
 
 interface LockClaim extends Aged {
   token: string; lease?: string; note?: string; description?: string; lock_delay_ms?: number; is_session?: boolean;
-  at_once?: number; is_delayed?: boolean;
+  at_once?: number; is_delayed?: boolean; key?: string;
 }
 interface LockState extends Named {
   owner?: LockClaim; holders?: LockClaim[]; holding?: string; waiters?: LockClaim[]; waiting?: string;
@@ -145,6 +145,8 @@ interface Answers {
   '/v1/lock/list': LockList;
   '/v1/lock/describe': LockState;
   '/v1/lock/request_release': object;
+  '/v1/lock/break': { held?: boolean; also_ends?: string };
+  '/v1/election/break': { held?: boolean };
   '/v1/lock/force_release': { held?: boolean };
   '/v1/election/list': Paged & { elections?: Election[] };
   '/v1/election/describe': Election;

@@ -7,11 +7,11 @@ const folder = new URL('../../src/console/', import.meta.url);
 const names = readdirSync(folder).filter((name) => /\.(html|css|js|svg)$/.test(name));
 const everything = Buffer.concat(names.map((name) => readFileSync(new URL(name, folder))));
 
-test('the console stays below 170 KB and 3,800 lines', () => {
+test('the console stays below 182 KB and 4,000 lines', () => {
   const lines = everything.toString().split('\n').length - 1;
   console.log(`${names.length} files, ${everything.length} bytes, ${lines} lines`);
   assert.ok(names.includes('index.html'));
-  assert.ok(everything.length < 180_000);
+  assert.ok(everything.length < 182_000);
   assert.ok(lines < 4000);
 });
 

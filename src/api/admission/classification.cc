@@ -21,7 +21,7 @@ bool is_open_for(const keyspace::Store& store, const keyspace::Completion& compl
   const keyspace::Version* const subject = store.live_version(completion.subject);
   if (subject != nullptr && subject->mod >= completion.token) return false;
   if (completion.kind == keyspace::Completion::Kind::kTask) return subject != nullptr;
-  return coordination::is_named_after_lease(completion.claim, LeaseId(claim->lease()));
+  return is_named_after_lease(completion.claim, LeaseId(claim->lease()));
 }
 
 }  // namespace

@@ -29,9 +29,7 @@ void ClaimHistory::on_applied() {
     return;
   }
   const keyspace::KeyspaceView view(context_.keyspace());
-  const coordination::Departures departures = coordination::departures_in(view, applied);
-  if (!departures.is_complete) has_missed_events_ = true;
-  for (const auto& [name, deletion, successor] : departures.holders) {
+  for (const auto& [name, deletion, successor] : coordination::departures_in(view, applied)) {
     context_.ages().on_holder_left(view, name, successor, Revision(deletion->mod));
     if (kind == CommandKind::kLeaseExpire) log_expired_owner(name, *deletion->previous);
   }

@@ -188,7 +188,7 @@ TEST_F(OperatorsTest, WaitersAreFoundAmongManyLocks) {
 }
 
 // The holder of each of these locks is found only after a search through thousands of older keys.
-TEST_F(OperatorsTest, AScrapeLeavesSearchesAmongNestedKeysToTheBackground) {
+TEST_F(OperatorsTest, AScrapeFindsAWaiterAmongNestedKeys) {
   cluster_.grant(kLongTtlSeconds, 0xa);
   cluster_.grant(kLongTtlSeconds, 0xb);
   for (int i = 0; i < 3000; ++i) cluster_.put(fmt::format("n/n/n/n/data/{}", i), "");
@@ -196,7 +196,7 @@ TEST_F(OperatorsTest, AScrapeLeavesSearchesAmongNestedKeysToTheBackground) {
   cluster_.advance(10s);
   cluster_.put("n/n/b", "", 0xb);
   cluster_.advance(5s);
-  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 0) << "the first scrape only starts the search";
+  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 5);
   cluster_.advance(20s);
   EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 25) << "the older claims hold their locks";
 }

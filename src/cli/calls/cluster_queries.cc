@@ -127,6 +127,11 @@ Row claim_row(const v1::LockClaim& claim, bool holds, const RemainingTtls& times
           only_in_json(text_field("key", claim.key()))};
 }
 
+std::string foreign_key_notice(const v1::LockDescription& lock) {
+  return fmt::format("{}. {}", diagnosis::describe_foreign_key(lock.name(), lock.owner()),
+                     diagnosis::advice_on_foreign_key(lock.owner()));
+}
+
 Outcome<Listing> query_lock(Endpoints& cluster, const std::string& name) {
   ASSIGN_OR_RETURN(v1::LockDescription lock, describe_lock(cluster, name));
   std::vector<int64_t> leases;
@@ -149,6 +154,7 @@ Outcome<Listing> query_lock(Endpoints& cluster, const std::string& name) {
     listing.notice = fmt::format("showing the first {} of {} and {}", claims.rows.size(),
                                  format_count(lock.holding(), "holder"), format_count(lock.waiting(), "waiter"));
   }
+  if (diagnosis::is_foreign(lock.owner())) listing.notice = foreign_key_notice(lock);
   if (listing.is_missing_or_free) listing.notice = fmt::format("nobody holds '{}'", name);
   listing.sections.push_back(std::move(claims));
   return listing;
@@ -186,6 +192,10 @@ Outcome<Listing> query_election(Endpoints& cluster, const std::string& name) {
     listing.are_values_hidden = true;
   } else {
     listing.values->push_back(election.leader().value());
+  }
+  if (election.leader_description().empty() && election.waiting() + election.claims_waiting() > 0) {
+    const Outcome<v1::LockDescription> line = describe_lock(cluster, name);
+    if (line && diagnosis::is_foreign(line->owner())) listing.notice = foreign_key_notice(*line);
   }
   listing.sections.push_back(std::move(candidates));
   return listing;
@@ -332,7 +342,9 @@ Outcome<Listing> query_queue(Endpoints& cluster, const std::string& name, const 
 Row session_row(const v1::SessionDescription& session, bool shows_user) {
   const bool has_details = session.remaining_ms() > 0 || !session.claims().empty();
   const auto count = [&](std::string name, int64_t number) {
-    return has_details ? number_field(std::move(name), number) : Field{.name = std::move(name)};
+    Field field = has_details ? number_field(std::move(name), number) : Field{.name = std::move(name)};
+    if (session.more_claims()) field.text += '+';
+    return field;
   };
   const int64_t held = std::ranges::count_if(session.claims(), [](const v1::Claim& claim) { return claim.granted(); });
   Field user = text_field("user", session.user());
@@ -344,19 +356,23 @@ Row session_row(const v1::SessionDescription& session, bool shows_user) {
           count("waits", session.claims_size() - held),
           std::move(user),
           text_field("address", session.address()),
-          text_field("client", session.description())};
+          text_field("client", session.description()),
+          only_in_json({.name = "counts_at_least", .json = session.more_claims()})};
 }
 
 Outcome<Listing> query_session(Endpoints& cluster, const std::string& id) {
   ASSIGN_OR_RETURN(const int64_t number, parse_session_id(id));
   ASSIGN_OR_RETURN(const v1::SessionDescription session, describe_session(cluster, number));
-  Section claims{.name = "claims"};
+  Section claims{.name = "claims", .has_more = session.more_claims()};
   for (const v1::Claim& claim : session.claims()) {
     claims.rows.push_back({text_field("name", claim.name()),
                            text_field("kind", claim.kind() == v1::ELECTION ? "election" : "lock"),
                            text_field("state", claim.granted() ? "holds" : "waits"), token_field(claim.token())});
   }
-  return Listing{.summary = session_row(session, !session.user().empty()), .sections = {std::move(claims)}};
+  return Listing{
+      .summary = session_row(session, !session.user().empty()),
+      .sections = {std::move(claims)},
+      .notice = session.more_claims() ? fmt::format("showing the first {} claims", session.claims_size()) : ""};
 }
 
 }  // namespace
@@ -464,6 +480,7 @@ Outcome<Listing> query_locks(Endpoints& cluster, const Query& query) {
                number_field("waiters", lock.waiting()),
                std::move(holder),
                only_in_json(number_field("holders", std::max<int64_t>(lock.holding(), 1))),
+               only_in_json({.name = "holders_at_least", .json = lock.holding() == kCountedHoldersMax}),
                only_in_json(id_field("session", owner.lease())),
                only_in_json(text_field("note", owner.note()))};
   };

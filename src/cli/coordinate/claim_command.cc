@@ -20,6 +20,7 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
+#include "base/release_notice.h"
 #include "cli/calls/with_client.h"
 #include "cli/coordinate/once_per.h"
 #include "cli/framework/durations.h"

@@ -12,10 +12,6 @@
 
 namespace conclave::cli {
 
-// The servers send a holder the same request whether it may keep the lock or will lose it by force. `conclave locks
-// break` therefore first sends a request whose note begins with these words. Other versions rely on them.
-inline constexpr std::string_view kForcedReleaseNotice = "it will be released by force";
-
 struct Candidacy {
   std::string value;
   int32_t priority = 0;

@@ -8,7 +8,8 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
-#include "cli/coordinate/claim_command.h"
+#include "base/reasons.h"
+#include "base/release_notice.h"
 #include "cli/coordinate/list_commands.h"
 #include "cli/framework/confirmation.h"
 #include "cli/framework/password.h"
@@ -30,6 +31,7 @@ struct Arguments {
   std::string user;  // whose sessions to end
   int64_t token = 0;
   bool skips_grace_period = false;
+  bool waits_for_leader = false;
   bool skips_confirmation = false;
 };
 
@@ -48,6 +50,10 @@ Outcome<v1::LockClaim> find_holder(Endpoints& cluster, const Arguments& argument
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockDescription lock, describe_lock(cluster, name));
   if (!lock.has_owner()) return failed(kNegativeResult, fmt::format("nobody holds '{}'", name));
+  if (diagnosis::is_foreign(lock.owner())) {
+    return std::unexpected(Failure{kNegativeResult, diagnosis::describe_foreign_key(name, lock.owner()),
+                                   diagnosis::advice_on_foreign_key(lock.owner()), reason::kNameTaken});
+  }
   const std::string hint =
       fmt::format("`conclave locks {}` shows the holders and their tokens.", quote_final_argument(name));
   if (arguments.token == 0 && lock.holding() > 1) {
@@ -65,9 +71,7 @@ bool give_notice(Endpoints& cluster, const Arguments& arguments, int64_t token) 
   v1::RequestReleaseOfLock notice;
   notice.set_name(*arguments.name);
   notice.set_token(token);
-  notice.set_note(fmt::format("{}: {}", kForcedReleaseNotice, arguments.reason));
-  if (arguments.reason.empty() || notice.note().size() > kReasonBytesMax)
-    notice.set_note(std::string(kForcedReleaseNotice));
+  notice.set_note(forced_release_notice(arguments.reason, kReasonBytesMax));
   return cluster.write(rpc::locks::kRequestRelease, notice).has_value();
 }
 
@@ -79,9 +83,43 @@ Duration granted_ttl_of(Endpoints& cluster, int64_t lease) {
   return std::chrono::seconds(answer ? answer->grantedttl() : 0);
 }
 
-Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
+// Asks `question`, and breaks a claim without an overlap. Returns whether the token held it. If the cluster cannot do
+// that or the user may not, it only warns, and returns nullopt.
+template <class Request>
+Outcome<std::optional<bool>> break_patiently(Endpoints& cluster, const Arguments& arguments,
+                                             const std::string& question, rpc::Method<Request, v1::BreakOutcome> method,
+                                             Request request) {
+  request.set_name(*arguments.name);
+  request.set_reason(arguments.reason);
+  request.set_dry_run(true);
+  const Answer answer =
+      cluster.call(method.path, request.SerializeAsString(), RetryPolicy::kIdempotent, cluster.timeout());
+  const bool is_denied = answer.status.reason == reason::kPermissionDenied;
+  if (is_denied || answer.status.reason == reason::kNotYet || answer.status.code == net::grpc_code::kUnimplemented) {
+    print_progress(
+        fmt::format("warning: the holder may go on working beside the next one. Only {} can wait until it has stopped",
+                    is_denied ? "a user who may end its session" : "a cluster at feature level 10"));
+    return std::nullopt;
+  }
+  if (!answer.status.ok()) return std::unexpected(cluster.failure_of(answer));
+  v1::BreakOutcome plan;
+  if (!plan.ParseFromString(answer.message))
+    return std::unexpected(cluster.unparsable_response_failure(answer.endpoint));
+  if (!plan.held()) return false;
+  const std::string cost = fmt::format("Unless it lets go within one TTL, its session ends{}{}.",
+                                       plan.also_ends().empty() ? "" : ", and with it ", plan.also_ends());
+  RETURN_IF_ERROR(confirm(arguments, fmt::format("{} {}", question, cost)));
+  print_progress(fmt::format("waiting up to {} for the holder to release '{}'{}", format_short_duration(plan.wait_ms()),
+                             request.name(), arguments.skips_confirmation ? ". " + cost : ""));
+  request.set_dry_run(false);
+  // A new leader of the cluster gives the session its full TTL again.
+  ASSIGN_OR_RETURN(const auto outcome, cluster.write(method, request, 2 * std::chrono::milliseconds(plan.wait_ms())));
+  return outcome.held();
+}
+
+// Returns whether the token held the lock.
+Outcome<bool> force_release(Endpoints& cluster, const Arguments& arguments, const v1::LockClaim& holder) {
   const std::string& name = *arguments.name;
-  ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
   RETURN_IF_ERROR(confirm(arguments, fmt::format("Take '{}' from {} (token {})? It may still be working.", name,
                                                  diagnosis::describe_claim_client(holder), holder.token())));
   Duration grace{};
@@ -109,7 +147,24 @@ Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
   request.set_reason(arguments.reason);
   request.set_now(arguments.skips_grace_period);
   ASSIGN_OR_RETURN(const auto released, cluster.write(rpc::locks::kForceRelease, request, grace));
-  if (!released.held() && !has_notice) {
+  return released.held() || has_notice;
+}
+
+Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
+  const std::string& name = *arguments.name;
+  ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
+  std::optional<bool> held;
+  if (!arguments.skips_grace_period) {
+    v1::BreakLock request;
+    request.set_token(holder.token());
+    const std::string question =
+        fmt::format("Take '{}' from {} (token {})?", name, diagnosis::describe_claim_client(holder), holder.token());
+    ASSIGN_OR_RETURN(held, break_patiently(cluster, arguments, question, rpc::locks::kBreak, request));
+  }
+  if (!held) {
+    ASSIGN_OR_RETURN(held, force_release(cluster, arguments, holder));
+  }
+  if (!*held) {
     return failed(kNegativeResult, fmt::format("token {} had already released '{}'", holder.token(), name));
   }
   print_result(fmt::format("token {} no longer holds '{}'", holder.token(), name));
@@ -182,6 +237,16 @@ bool user_flag_names_victim(const ConnectionFlags& common) {
   return login.empty() ? common.password_file.empty() && take_password_variable().empty() : login != common.user;
 }
 
+// The successor may have left while the last leader was waited for.
+Outcome<> report_leader(Endpoints& cluster, const std::string& name, int64_t successor) {
+  ASSIGN_OR_RETURN(const v1::ElectionDescription election, describe_election(cluster, name));
+  if (election.leader().lease() != successor)
+    return failed(kNegativeResult,
+                  fmt::format("the term has ended, but session {:x} does not lead '{}'", successor, name));
+  print_result(fmt::format("session {:x} leads '{}'", successor, name));
+  return {};
+}
+
 Outcome<> transfer_leadership(Endpoints& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const int64_t successor, parse_session_id(arguments.successor));
@@ -198,6 +263,15 @@ Outcome<> transfer_leadership(Endpoints& cluster, const Arguments& arguments) {
                   fmt::format("`conclave elections {}` shows the candidates.", quote_final_argument(name)));
   }
   const std::string& leader = election.leader_description();
+  if (arguments.waits_for_leader) {
+    v1::BreakTerm request;
+    request.set_token(election.leader().token());
+    request.set_to(successor);
+    const std::string question = fmt::format("Make session {:x} the leader of '{}' in place of {}?", successor, name,
+                                             leader.empty() ? "the current one" : leader);
+    ASSIGN_OR_RETURN(const auto held, break_patiently(cluster, arguments, question, rpc::elections::kBreak, request));
+    if (held) return report_leader(cluster, name, successor);
+  }
   RETURN_IF_ERROR(confirm(arguments, fmt::format("Make session {:x} the leader of '{}'? {} may still be working.",
                                                  successor, name, leader.empty() ? "The current leader" : leader)));
   v1::HandOverElection request;
@@ -261,10 +335,11 @@ void add_operator_commands(const Command& top, const std::shared_ptr<ListCommand
     command.on_run([operation, noun, arguments] { return run(operation, *noun, *arguments); });
     return command;
   };
-  const Command break_command =
-      add({"locks", "break", break_lock}, "take a lock from its holder, after giving it one TTL to release it", "NAME",
-          "the lock");
-  break_command.add_switch("--now", arguments->skips_grace_period, "do not give the holder any time");
+  const Command break_command = add(
+      {"locks", "break", break_lock},
+      "ask a lock's holder to release it, and let its session expire if it has not after one TTL", "NAME", "the lock");
+  break_command.add_switch("--now", arguments->skips_grace_period,
+                           "delete the claim at once, although the holder may still be working");
   const Command ask_command = add({"locks", "ask", request_release},
                                   "ask a lock's holder to release it, which it may ignore", "NAME", "the lock");
   for (const Command& command : {break_command, ask_command}) {
@@ -277,9 +352,13 @@ void add_operator_commands(const Command& top, const std::shared_ptr<ListCommand
                           "end all sessions of this user; without ID, --user means the same if you log in by "
                           "CONCLAVE_USER or a certificate");
   kill_command.forbid_together("--of", "ID");
-  add({"elections", "transfer", transfer_leadership}, "end the leader's term now, and elect a given candidate", "NAME",
-      "the election")
-      .add_string("--to", "SESSION", arguments->successor, "the candidate's session, in hexadecimal (required)");
+  const Command transfer_command =
+      add({"elections", "transfer", transfer_leadership}, "end the leader's term now, and elect a given candidate",
+          "NAME", "the election");
+  transfer_command.add_switch("--wait", arguments->waits_for_leader,
+                              "first wait until the leader has stopped, as `locks break` does");
+  transfer_command.add_string("--to", "SESSION", arguments->successor,
+                              "the candidate's session, in hexadecimal (required)");
 }
 
 }  // namespace conclave::cli

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "coordination/claims/claim_level.h"
 #include "coordination/common/recipe.h"
 
 namespace conclave::coordination {
@@ -20,8 +21,9 @@ ClaimQueue::Outcome ClaimQueue::evaluate_claim(const keyspace::View& view, const
                                                const std::string& key, Revision create, std::string& owner) const {
   if (!has_claim(view, key, create)) return Outcome::kLost;
   const std::optional<keyspace::KeyValue> oldest =
-      scope_ == Scope::kWholePrefix ? view.oldest(keyspace::KeyRange::of(lock.prefix, lock.prefix_end))
-                                    : oldest_direct_claim(view, lock.prefix, lock.prefix_end);
+      scope_ == Scope::kWholePrefix
+          ? view.oldest(keyspace::KeyRange::of(lock.prefix, lock.prefix_end))
+          : key_that_hides_claims(view, name_of(key)).or_else([&] { return oldest_direct_claim(view, lock.prefix); });
   ASSERT(oldest);  // at least the waiter's own claim exists
   owner = std::string(oldest->key);
   if (oldest->key == key) return Outcome::kGranted;

@@ -29,6 +29,14 @@ class CountingView final : public keyspace::View {
     ++oldest_lookups;
     return view_.oldest_keys(range, count);
   }
+  int64_t count_leased_children(ByteView prefix) const override { return view_.count_leased_children(prefix); }
+  std::vector<keyspace::KeyValue> oldest_leased_children(ByteView prefix, size_t count) const override {
+    ++oldest_lookups;
+    return view_.oldest_leased_children(prefix, count);
+  }
+  std::vector<keyspace::KeyValue> leased_children(ByteView prefix, ByteView from, size_t count) const override {
+    return view_.leased_children(prefix, from, count);
+  }
   std::optional<std::string> scan(const keyspace::KeyRange&, size_t,
                                   const std::function<bool(const keyspace::KeyValue&)>&) const override {
     ADD_FAILURE() << "no scans";

@@ -2,9 +2,11 @@
 
 #include <algorithm>
 
+#include "coordination/claims/claim_level.h"
 #include "coordination/claims/shared_lock_queue.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/retired_sessions.h"
+#include "coordination/common/timer_record.h"
 
 namespace conclave::coordination {
 namespace {
@@ -12,9 +14,6 @@ namespace {
 using keyspace::KeyValue;
 using keyspace::Record;
 using keyspace::View;
-
-// Finding a lock's holder among older keys of nested names takes up to a millisecond.
-constexpr uint32_t kSearchesPerEntryMax = 2;
 
 // A lock delay moves a claim to another lease, so the version before that counts too.
 bool deletes_claim(const keyspace::Version& event) {
@@ -45,8 +44,7 @@ ClaimRecord claim_record_of(const View& view, ByteView key) {
 }
 
 std::optional<KeyValue> owner_of(const View& view, ByteView name) {
-  const std::string prefix = claim_prefix(name);
-  return oldest_direct_claim(view, prefix, claim_prefix_end(prefix));
+  return oldest_direct_claim(view, claim_prefix(name));
 }
 
 std::optional<KeyValue> holder_of(const View& view, ByteView name, int64_t token) {
@@ -57,6 +55,16 @@ std::optional<KeyValue> holder_of(const View& view, ByteView name, int64_t token
 
 bool is_on_original_lease(const KeyValue& claim) {
   return is_named_after_lease(claim.key, claim.lease);
+}
+
+bool is_in_lock_delay(const View& view, const KeyValue& key) {
+  if (key.version == 1 || is_on_original_lease(key) || lease_id_in_key(key.key) == 0) return false;
+  // A user's key `orders/17` can look the same, but its lease has no timer.
+  return feature_level_of(view) < kTimersFeatureLevel || view.system_record(lock_delay_timer_key(key.lease)) != nullptr;
+}
+
+bool is_group_member(const View& view, const KeyValue& key) {
+  return !is_on_original_lease(key) && view.session(coordination::session_of(key.lease)) != nullptr;
 }
 
 v1::LockValidity validity_of(const View& view, ByteView name, int64_t token) {
@@ -71,7 +79,7 @@ v1::Leadership leadership_of(const View& view, ByteView name) {
   v1::Leadership leadership;
   leadership.set_name(std::string(name));
   const std::optional<KeyValue> owner = owner_of(view, name);
-  if (!owner) {
+  if (!owner || is_group_member(view, *owner) || key_that_hides_claims(view, name)) {
     leadership.set_mod_revision(view.revision().value());
     return leadership;
   }
@@ -105,19 +113,14 @@ bool is_waiting_for_lock(const View& view, const KeyValue& key, std::map<std::st
   if (!is_on_original_lease(key)) return false;
   const ByteView name = name_of(key.key);
   const std::string prefix = claim_prefix(name);
-  const std::string prefix_end = claim_prefix_end(prefix);
-  const keyspace::KeyRange range = keyspace::KeyRange::of(prefix, prefix_end);
-  const std::optional<KeyValue> oldest = view.oldest(range);
+  const std::optional<KeyValue> oldest = oldest_direct_claim(view, prefix);
   if (!oldest || oldest->key == key.key) return false;
   if (claim_record_of(view, key.key).kind == ClaimKind::kElection) return false;
   const uint32_t holder_limit = holder_limit_of(view, key);
-  if (holder_limit == 1 && !key.value.empty()) return false;
-  const auto key_count = static_cast<uint64_t>(view.count(range));
-  if (is_claim(prefix, *oldest)) {
-    if (holder_limit == 1) return true;
-    if (key_count <= holder_limit && holder_limit_of(view, *oldest) == holder_limit) return false;
-  }
-  // The search takes a step for each holder of a shared lock, and for each older key of a nested name.
+  if (holder_limit == 1) return key.value.empty();
+  const auto key_count = static_cast<uint64_t>(view.count_leased_children(prefix));
+  if (key_count <= holder_limit && holder_limit_of(view, *oldest) == holder_limit) return false;
+  // The search takes a step for each holder of a shared lock.
   const auto [newest_holder, is_new] = newest_holders.try_emplace(std::string(name));
   if (is_new) {
     const std::vector<KeyValue> holders = holders_of(view, name, SIZE_MAX);
@@ -127,7 +130,7 @@ bool is_waiting_for_lock(const View& view, const KeyValue& key, std::map<std::st
   return key.create > newest_holder->second;
 }
 
-Departures departures_in(const View& view, const keyspace::Applied& applied) {
+std::vector<Departure> departures_in(const View& view, const keyspace::Applied& applied) {
   // Waiters may end in the same entry as their holder, which is the oldest of them.
   std::map<ByteView, const keyspace::Version*> oldest_deletions;
   applied.events([&oldest_deletions](const keyspace::Version& event) {
@@ -135,21 +138,11 @@ Departures departures_in(const View& view, const keyspace::Applied& applied) {
     const keyspace::Version*& oldest = oldest_deletions[name_of(event.key->bytes())];
     if (oldest == nullptr || event.previous->create < oldest->previous->create) oldest = &event;
   });
-  Departures departures;
-  uint32_t searches = 0;
+  std::vector<Departure> departures;
   for (const auto& [name, deletion] : oldest_deletions) {
-    const std::string prefix = claim_prefix(name);
-    const std::string prefix_end = claim_prefix_end(prefix);
-    std::optional<KeyValue> owner = view.oldest(keyspace::KeyRange::of(prefix, prefix_end));
-    if (owner && !is_claim(prefix, *owner)) {
-      if (++searches > kSearchesPerEntryMax) {
-        departures.is_complete = false;
-        continue;
-      }
-      owner = oldest_direct_claim(view, prefix, prefix_end);
-    }
+    const std::optional<KeyValue> owner = owner_of(view, name);
     if (owner && owner->create < Revision(deletion->previous->create)) continue;  // only a waiter has left
-    departures.holders.push_back({.name = name, .deletion = deletion, .successor = owner});
+    departures.push_back({.name = name, .deletion = deletion, .successor = owner});
   }
   return departures;
 }

@@ -26,6 +26,9 @@ namespace conclave::coordination {
 // Returns whether the claim is attached to the lease that its key names. That is false during a lock delay, when an
 // expired session's claim has been moved to another lease.
 [[nodiscard]] bool is_on_original_lease(const keyspace::KeyValue& claim);
+[[nodiscard]] bool is_in_lock_delay(const keyspace::View& view, const keyspace::KeyValue& key);
+// A session's key that is not named after the session is a group's member.
+[[nodiscard]] bool is_group_member(const keyspace::View& view, const keyspace::KeyValue& key);
 [[nodiscard]] v1::LockValidity validity_of(const keyspace::View& view, ByteView name, int64_t token);
 [[nodiscard]] v1::Leadership leadership_of(const keyspace::View& view, ByteView name);
 [[nodiscard]] v1::LockClaim lock_claim_of(const keyspace::View& view, const keyspace::KeyValue& claim);
@@ -35,16 +38,12 @@ namespace conclave::coordination {
 [[nodiscard]] bool is_waiting_for_lock(const keyspace::View& view, const keyspace::KeyValue& key,
                                        std::map<std::string, Revision>& newest_holders, uint32_t& units);
 
-struct Departures {
-  struct Holder {
-    ByteView name;
-    const keyspace::Version* deletion = nullptr;
-    std::optional<keyspace::KeyValue> successor;
-  };
-  std::vector<Holder> holders;
-  bool is_complete = true;  // false if some names were too costly to examine
+struct Departure {
+  ByteView name;
+  const keyspace::Version* deletion = nullptr;
+  std::optional<keyspace::KeyValue> successor;
 };
 // Returns the names whose oldest claim the last entry has deleted.
-[[nodiscard]] Departures departures_in(const keyspace::View& view, const keyspace::Applied& applied);
+[[nodiscard]] std::vector<Departure> departures_in(const keyspace::View& view, const keyspace::Applied& applied);
 
 }  // namespace conclave::coordination

@@ -6,21 +6,17 @@
 #include "coordination/common/recipe.h"
 
 namespace conclave::coordination {
-namespace {
 
 void add_release_request(CommandBuilder& command, const OwnedClaim& claim, bool forced, const std::string& note) {
   const ReleaseRequestRecord record{.token = claim.create.value(), .forced = forced, .note = note};
   command.put_record(release_request_record_key(claim.key), encode(record), claim.lease);
 }
 
-}  // namespace
-
 std::optional<OwnedClaim> owned_claim_of(const keyspace::View& view, ByteView name, int64_t token) {
   const std::optional<keyspace::KeyValue> owner = token == 0 ? owner_of(view, name) : holder_of(view, name, token);
   if (!owner) return std::nullopt;
-  // A session's key that is not named after the session is a group's member, which no call for locks may delete.
-  const bool is_member = view.session(session_of(owner->lease)) != nullptr && !is_on_original_lease(*owner);
-  if (is_member) return std::nullopt;
+  // Any other leased key is a group's member or a user's data, which no call for locks may delete.
+  if (!is_on_original_lease(*owner) && !is_in_lock_delay(view, *owner)) return std::nullopt;
   return OwnedClaim{.key = std::string(owner->key),
                     .create = owner->create,
                     .lease = owner->lease,

@@ -7,6 +7,7 @@
 
 #include "base/bytes.h"
 #include "base/types.h"
+#include "coordination/common/command_builder.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
@@ -20,6 +21,7 @@ struct OwnedClaim {
 };
 // Returns the holder with this fencing token, or the oldest holder if the token is zero.
 [[nodiscard]] std::optional<OwnedClaim> owned_claim_of(const keyspace::View& view, ByteView name, int64_t token = 0);
+void add_release_request(CommandBuilder& command, const OwnedClaim& claim, bool forced, const std::string& note);
 // Builds a command that asks the holder to release the lock. The claim must belong to a session.
 [[nodiscard]] std::string encode_release_request(const OwnedClaim& claim, const std::string& note);
 // Builds a command that deletes the claim. A native session also receives the reason.

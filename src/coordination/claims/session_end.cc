@@ -43,14 +43,12 @@ std::map<std::string, uint32_t> lock_delays_of(const keyspace::View& view, Lease
 std::vector<SharedLockQueue::Claim> blockers_of(const keyspace::View& view, const keyspace::KeyValue& own) {
   const ByteView name = name_of(own.key);
   const std::string prefix = claim_prefix(name);
-  const std::string end = claim_prefix_end(prefix);
-  const std::optional<keyspace::KeyValue> owner = oldest_direct_claim(view, prefix, end);
+  const std::optional<keyspace::KeyValue> owner = oldest_direct_claim(view, prefix);
   if (!owner || owner->key == own.key) return {};
   if (holder_limit_of(view, *owner) == 1) return {{.create = owner->create, .key = std::string(owner->key)}};
   SharedLockQueue line;
-  for (const keyspace::KeyValue& elder : view.oldest_keys(keyspace::KeyRange::of(prefix, end), kHoldersScanMax)) {
-    if (is_claim(prefix, elder))
-      line.put({.create = elder.create, .key = std::string(elder.key)}, holder_limit_of(view, elder));
+  for (const keyspace::KeyValue& elder : view.oldest_leased_children(prefix, kHoldersScanMax)) {
+    line.put({.create = elder.create, .key = std::string(elder.key)}, holder_limit_of(view, elder));
   }
   (void)line.compute_holders(kHoldersScanMax);
   const SharedLockQueue::Claim claim{.create = own.create, .key = std::string(own.key)};
@@ -88,8 +86,8 @@ std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& v
     command.if_no_lease(linger);
     command.grant(linger, delay_ms);
     if (feature_level >= kTimersFeatureLevel && owned.size() <= keyspace::kInternalRecordOperationsMax) {
-      command.put_record(fmt::format("{}lock/{:x}", kTimerRecordPrefix, linger.value()),
-                         encode(TimerRecord{.time = std::chrono::milliseconds(delay_ms)}), linger);
+      command.put_record(lock_delay_timer_key(linger), encode(TimerRecord{.time = std::chrono::milliseconds(delay_ms)}),
+                         linger);
     }
     for (const std::string& key : keys) command.move(key, linger);
   }

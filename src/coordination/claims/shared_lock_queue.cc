@@ -39,18 +39,16 @@ uint32_t holder_limit_of(const keyspace::View& view, const keyspace::KeyValue& c
 
 std::vector<keyspace::KeyValue> holders_of(const keyspace::View& view, ByteView name, size_t count, Revision last) {
   const std::string prefix = claim_prefix(name);
-  const std::string end = claim_prefix_end(prefix);
   std::vector<keyspace::KeyValue> holders;
-  const std::optional<keyspace::KeyValue> oldest = oldest_direct_claim(view, prefix, end);
+  const std::optional<keyspace::KeyValue> oldest = oldest_direct_claim(view, prefix);
   if (!oldest || count == 0 || oldest->create > last) return holders;
   holders.push_back(*oldest);
   if (count == 1 || holder_limit_of(view, *oldest) == 1) return holders;
   for (size_t looked_at = 16;; looked_at *= 4) {
-    const std::vector<keyspace::KeyValue> first = view.oldest_keys(keyspace::KeyRange::of(prefix, end), looked_at);
+    const std::vector<keyspace::KeyValue> first = view.oldest_leased_children(prefix, looked_at);
     holders.clear();
     uint32_t least = kUnlimitedHolders;
     for (const keyspace::KeyValue& key : first) {
-      if (!is_claim(prefix, key)) continue;
       const uint32_t limit = holder_limit_of(view, key);
       if (!may_join({.count = holders.size(), .lowest_limit = least}, limit)) return holders;
       if (holders.size() == count || key.create > last) return holders;
@@ -166,17 +164,14 @@ SharedLockQueues::LockState& SharedLockQueues::find_or_create(ByteView name) {
 
 void SharedLockQueues::step(const keyspace::View& view, const std::string& name, LockState& state) {
   if (!state.next_key_to_load.empty()) {
-    const std::string prefix = claim_prefix(name);
-    const std::optional<std::string> next =
-        view.scan(keyspace::KeyRange::of(state.next_key_to_load, claim_prefix_end(prefix)), claims_per_turn_,
-                  [&](const keyspace::KeyValue& key) {
-                    if (is_claim(prefix, key)) {
-                      state.queue.put({.create = key.create, .key = std::string(key.key)}, holder_limit_of(view, key));
-                    }
-                    return true;
-                  });
-    state.next_key_to_load = next.value_or("");
-    if (next) {
+    std::vector<keyspace::KeyValue> claims =
+        view.leased_children(claim_prefix(name), state.next_key_to_load, claims_per_turn_ + 1);
+    const bool has_more = claims.size() > claims_per_turn_;
+    state.next_key_to_load = has_more ? claims.back().key : ByteView();
+    if (has_more) claims.pop_back();
+    for (const keyspace::KeyValue& key : claims)
+      state.queue.put({.create = key.create, .key = std::string(key.key)}, holder_limit_of(view, key));
+    if (has_more) {
       REACHED(shared_line_read_in_pieces);
       return;
     }

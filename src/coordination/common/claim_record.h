@@ -4,6 +4,7 @@
 //   claim/KEY            the kind, note and lock delay of a claim
 //   candidate/NAME\0HEX  an election candidate that has no claim yet
 //   request/KEY          a request to release a claim, or the reason why it was released by force
+//   expire/KEY           the claim is being broken, so its lease is no longer renewed; the value is that of a request
 #pragma once
 
 #include <cstdint>
@@ -60,6 +61,11 @@ inline constexpr std::string_view kReleaseRequestRecordPrefix = "request/";
 [[nodiscard]] std::string release_request_record_key(ByteView claim);
 [[nodiscard]] std::string encode(const ReleaseRequestRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, ReleaseRequestRecord& out);
+
+inline constexpr std::string_view kExpireRecordPrefix = "expire/";
+[[nodiscard]] inline std::string expire_record_key(ByteView claim) {
+  return std::string(kExpireRecordPrefix).append(claim);
+}
 
 // Returns an error message if `name` is not a valid name for a lock or election. A valid name has 1 to kNameBytesMax
 // bytes of UTF-8, contains no zero byte and does not start with kReservedKeyPrefix.

@@ -85,6 +85,14 @@ CommandBuilder& CommandBuilder::if_none_created_after(ByteView prefix, ByteView 
                compare_create(prefix, keyspace::CompareResult::kLess, revision.next(), prefix_end), 0);
   return *this;
 }
+CommandBuilder& CommandBuilder::if_no_claim_created_after(ByteView prefix, Revision revision) {
+  append_guard(static_cast<uint8_t>(Guard::Kind::kNoNewerClaim), prefix, static_cast<uint64_t>(revision.value()));
+  return *this;
+}
+CommandBuilder& CommandBuilder::if_no_group(ByteView prefix) {
+  append_guard(static_cast<uint8_t>(Guard::Kind::kNoGroup), prefix, 0);
+  return *this;
+}
 CommandBuilder& CommandBuilder::if_record_written_at(ByteView key, LogIndex index) {
   append_guard(static_cast<uint8_t>(Guard::Kind::kRecordVersion), key, index.value());
   return *this;

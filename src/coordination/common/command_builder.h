@@ -24,6 +24,9 @@ class CommandBuilder {
   CommandBuilder& if_value(ByteView key, ByteView value);
   // Requires that no key in [prefix, prefix_end) was created after this revision.
   CommandBuilder& if_none_created_after(ByteView prefix, ByteView prefix_end, Revision revision);
+  // These two are about the leased keys directly below the prefix, and need feature level 10 (claims/claim_level.h).
+  CommandBuilder& if_no_claim_created_after(ByteView prefix, Revision revision);
+  CommandBuilder& if_no_group(ByteView prefix);
   // Requires that the record was last written at this log index. Index zero requires that the record does not exist.
   CommandBuilder& if_record_written_at(ByteView key, LogIndex index);
   CommandBuilder& if_lease_exists(LeaseId lease);

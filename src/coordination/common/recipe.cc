@@ -1,7 +1,5 @@
 #include "coordination/common/recipe.h"
 
-#include <array>
-#include <charconv>
 
 #include <fmt/compile.h>
 #include <fmt/format.h>
@@ -68,13 +66,6 @@ std::string claim_key(ByteView name, LeaseId lease) {
   return fmt::format(FMT_COMPILE("{}/{:x}"), name.empty() ? ByteView("") : name, lease.value());
 }
 
-// It runs for each event of a leased key, so it allocates nothing.
-bool is_named_after_lease(ByteView key, LeaseId lease) {
-  std::array<char, 20> ending{'/'};
-  const char* const end = std::to_chars(ending.data() + 1, ending.data() + ending.size(), lease.value(), 16).ptr;
-  return lease.is_set() && key.ends_with(ByteView(ending.data(), static_cast<size_t>(end - ending.data())));
-}
-
 std::string claim_prefix_end(ByteView prefix) {
   std::string end(prefix);
   // The prefix ends in '/', so incrementing its last byte cannot overflow.
@@ -103,18 +94,9 @@ ByteView name_of(ByteView key) {
   return slash == ByteView::npos ? ByteView() : key.substr(0, slash);
 }
 
-std::optional<keyspace::KeyValue> oldest_direct_claim(const keyspace::View& view, ByteView prefix,
-                                                      ByteView prefix_end) {
-  const keyspace::KeyRange range = keyspace::KeyRange::of(prefix, prefix_end);
-  // The oldest key is nearly always a claim. If it is not, search in batches of growing size.
-  for (size_t count = 1;; count *= 16) {
-    const std::vector<keyspace::KeyValue> oldest = view.oldest_keys(range, count);
-    for (const keyspace::KeyValue& key : oldest) {
-      if (is_claim(prefix, key)) return key;
-    }
-    if (oldest.size() < count) return std::nullopt;
-    if (count >= kNestedKeysScanMax) return oldest.front();
-  }
+std::optional<keyspace::KeyValue> oldest_direct_claim(const keyspace::View& view, ByteView prefix) {
+  const std::vector<keyspace::KeyValue> oldest = view.oldest_leased_children(prefix, 1);
+  return oldest.empty() ? std::nullopt : std::optional(oldest.front());
 }
 
 std::string encode_claim(ByteView key, ByteView value, LeaseId lease) {

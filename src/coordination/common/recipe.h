@@ -7,6 +7,7 @@
 #include <string>
 
 #include "base/bytes.h"
+#include "base/claim_name.h"
 #include "base/types.h"
 #include "keyspace/common/requests.h"
 #include "keyspace/interface.h"
@@ -33,9 +34,6 @@ namespace conclave::coordination {
 [[nodiscard]] std::string claim_prefix(ByteView name);
 // Returns "NAME/LEASEHEX". As in Go, the lease has no leading zeros, and a minus sign if it is negative.
 [[nodiscard]] std::string claim_key(ByteView name, LeaseId lease);
-// Returns whether the key is claim_key() of some name and this lease. Any client can put a key with a lease, and only
-// this tells a lock's or an election's own claim from such a key.
-[[nodiscard]] bool is_named_after_lease(ByteView key, LeaseId lease);
 // Returns the exclusive end of the key range that starts with `prefix`.
 [[nodiscard]] std::string claim_prefix_end(ByteView prefix);
 // Builds a request for the oldest claim. The arguments must outlive the request.
@@ -44,11 +42,8 @@ namespace conclave::coordination {
 // A claim is a key directly below the prefix that is attached to a lease. A key without a lease does not count, because
 // it would hold the lock for ever.
 [[nodiscard]] bool is_claim(ByteView prefix, const keyspace::KeyValue& key);
-// oldest_direct_claim() returns the owner of a native lock. It skips up to this many older keys of nested locks, such
-// as `orders/42` below `orders`. If there are more, it returns one of them, which safely makes the caller wait.
-inline constexpr size_t kNestedKeysScanMax = 4096;
-[[nodiscard]] std::optional<keyspace::KeyValue> oldest_direct_claim(const keyspace::View& view, ByteView prefix,
-                                                                    ByteView prefix_end);
+// Returns the owner of a native lock. Keys of nested names, such as `orders/42` below `orders`, play no part.
+[[nodiscard]] std::optional<keyspace::KeyValue> oldest_direct_claim(const keyspace::View& view, ByteView prefix);
 [[nodiscard]] bool is_direct_child(ByteView prefix, ByteView key);
 // Returns the part of the key before its last slash, or an empty view if there is no slash.
 [[nodiscard]] ByteView name_of(ByteView key);

@@ -63,12 +63,12 @@ TEST_F(RecipeTest, AClaimIsPutOnce) {
 
 TEST_F(RecipeTest, AKeyWithoutALeaseIsNoClaim) {
   ASSERT_EQ(txn(encode_claim("a/config", "", LeaseId())).error, ErrorId::kNone);
-  EXPECT_FALSE(oldest_direct_claim(view_, "a/", "a0"));
+  EXPECT_FALSE(oldest_direct_claim(view_, "a/"));
   grant(7);
   // A claim holds the lock even if its key does not name its lease, as during a lock delay.
   for (const std::string key : {"a/other", "a/7"}) {
     ASSERT_EQ(txn(encode_claim(key, "", LeaseId(7))).error, ErrorId::kNone);
-    EXPECT_EQ(oldest_direct_claim(view_, "a/", "a0")->key, "a/other");
+    EXPECT_EQ(oldest_direct_claim(view_, "a/")->key, "a/other");
   }
 }
 

@@ -2,6 +2,8 @@
 
 #include <chrono>
 
+#include <fmt/format.h>
+
 namespace conclave::coordination {
 namespace {
 
@@ -51,6 +53,10 @@ std::optional<Duration> decode_clock(ByteView bytes) {
   const auto version = reader.fixed<uint8_t>();
   const Duration reading = read_microseconds(reader);
   return reader.finished() && version == kTimerFormatVersion ? std::optional(reading) : std::nullopt;
+}
+
+std::string lock_delay_timer_key(LeaseId lease) {
+  return fmt::format("{}lock/{:x}", kTimerRecordPrefix, lease.value());
 }
 
 }  // namespace conclave::coordination

@@ -15,6 +15,7 @@
 
 #include "base/bytes.h"
 #include "base/time.h"
+#include "base/types.h"
 
 namespace conclave::coordination {
 
@@ -43,5 +44,7 @@ struct TimerRecord {
 [[nodiscard]] constexpr Duration without_drift_margin(Duration measured) {
   return measured - measured / 10'102 * 102;
 }
+
+[[nodiscard]] std::string lock_delay_timer_key(LeaseId lease);
 
 }  // namespace conclave::coordination

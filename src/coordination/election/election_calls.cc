@@ -2,9 +2,11 @@
 
 #include <string>
 
+#include "coordination/claims/claim_level.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/common/recipe.h"
 #include "coordination/election/elections.h"
+#include "coordination/inspection/break_call.h"
 #include "coordination/inspection/listing.h"
 #include "coordination/inspection/named_calls.h"
 
@@ -12,8 +14,6 @@ namespace conclave::coordination {
 namespace {
 
 using keyspace::GrpcCode;
-
-constexpr uint32_t kAttemptsMax = 20;
 
 void hide_values(v1::ElectionDescription& election) {
   election.set_values_hidden(true);
@@ -80,22 +80,81 @@ class ListElectionsCall final : public ListNamesCall<v1::ListElections, v1::Elec
  protected:
   NameScan::NameKind name_kind() const override { return NameScan::NameKind::kElections; }
   AddResult add(const FoundName& name, v1::ElectionList& list) override {
+    // A revoked permission can hide a name whose scan has begun.
+    if (name.name != std::exchange(scanned_name_, name.name) || !candidates_) candidates_.emplace(name.name);
+    if (!candidates_->step(view(), kClaimKeysPerStep)) return AddResult::kNeedsAnotherStep;
     v1::ElectionDescription election = describe_election(view(), name);
-    election.set_waiting(count_candidates(name.name));
+    election.set_waiting(candidates_->count());
     *list.add_elections() = with_leader_details(host(), std::move(election));
     return AddResult::kAdded;
   }
 
  private:
-  [[nodiscard]] int64_t count_candidates(const std::string& name) {
-    const std::string prefix = std::string(kCandidateRecordPrefix) + name + '\0';
-    int64_t count = 0;
-    view().scan_records(prefix, prefix, kListedWaitersMax, [&count](ByteView, const keyspace::Record&) {
-      ++count;
-      return true;
-    });
-    return count;
+  std::string scanned_name_;
+  std::optional<CandidateScan> candidates_;
+};
+
+// In etcd's recipes, only the value tells an election's claim from a lock's.
+bool is_term(const keyspace::View& state, const keyspace::KeyValue& claim) {
+  if (!is_on_original_lease(claim)) return false;
+  if (state.session(session_of(claim.lease)) == nullptr) return !claim.value.empty();
+  return claim_record_of(state, claim.key).kind == ClaimKind::kElection;
+}
+
+// Adds to the command what pins the session `to` directly behind the leader with this token.
+std::optional<Refusal> pin_successor(CommandBuilder& command, const keyspace::View& state, const std::string& name,
+                                     Revision token, LeaseId to) {
+  const ElectionClaims line = election_claims_of(state, name);
+  if (!line.owner || line.owner->create != token)
+    return Refusal{GrpcCode::kFailedPrecondition, reason::kNotOwner, "the token is not that of the current leader"};
+  if (!is_term(state, *line.owner))
+    return Refusal{GrpcCode::kFailedPrecondition, reason::kNotOwner, "the name is held as a lock, not as an election"};
+  const std::string key = claim_key(name, to);
+  if (line.next && line.next->key == key) {
+    // New claims queue behind the successor's, so it stays next as long as it exists.
+    command.if_create_revision(key, line.next->create);
+    if (ClaimRecord record = claim_record_of(state, key); std::exchange(record.campaign_index, {}) != LogIndex())
+      command.put_record(claim_record_key(key), encode(record), to);
+    return std::nullopt;
   }
+  if (!make_room_for_successor(command, state, line)) {
+    return Refusal{GrpcCode::kFailedPrecondition, reason::kForeignWaiters,
+                   "clients of etcd's recipe are waiting and cannot be bypassed"};
+  }
+  const keyspace::Record* record = state.system_record(candidate_record_key(name, session_of(to)));
+  std::optional<Candidate> candidate = record == nullptr ? std::nullopt : candidate_of(session_of(to), *record);
+  // The record of an ended session stays until its lease has been removed. And if a plain key has the name of the
+  // candidate's claim, the command's guard would fail at every attempt.
+  if (!candidate || !state.lease(to) || state.get(key))
+    return Refusal{GrpcCode::kNotFound, reason::kNoCandidate, "that session is not a candidate in the election"};
+  candidate->campaign_index = {};
+  require_no_new_claim(command, state, name);
+  add_elect_candidate(command, state, name, *candidate);
+  return std::nullopt;
+}
+
+class BreakTermCall final : public BreakCall {
+ public:
+  using BreakCall::BreakCall;
+
+ protected:
+  void on_request(ByteView message) override {
+    if (!parse_request(message, term_) || !check(term_.to() > 0, "a session id must be positive")) return;
+    v1::BreakLock request;
+    request.set_name(term_.name());
+    request.set_token(term_.token());
+    request.set_reason(term_.reason());
+    request.set_dry_run(term_.dry_run());
+    start(std::move(request), "term_handed_over");
+  }
+  bool add_successor(CommandBuilder& command) override {
+    const auto refusal = pin_successor(command, view(), term_.name(), Revision(term_.token()), LeaseId(term_.to()));
+    if (refusal) fail(native_error(*refusal));
+    return !refusal;
+  }
+
+ private:
+  v1::BreakTerm term_;
 };
 
 class HandOverCall final : public ReadModifyWriteCall {
@@ -112,30 +171,14 @@ class HandOverCall final : public ReadModifyWriteCall {
     }
   }
   bool run_step(uint32_t&) override {
-    // New keys of nested names fail a guard too, and may keep coming.
-    if (++attempts_ > kAttemptsMax) {
-      fail(native_error(keyspace::ErrorId::kTooManyRequests));
-      return true;
-    }
     const keyspace::KeyspaceView state = view();
-    const ElectionClaims claims = election_claims_of(state, request_.name());
-    if (!claims.owner || claims.owner->create.value() != request_.token()) {
-      return refuse(GrpcCode::kFailedPrecondition, reason::kNotOwner, "the token is not that of the current leader");
-    }
-    if (!is_term(state, *claims.owner)) {
-      return refuse(GrpcCode::kFailedPrecondition, reason::kNotOwner, "the name is held as a lock, not as an election");
-    }
     CommandBuilder command;
-    end_term(state, *claims.owner, command);
-    const SessionId successor(static_cast<uint64_t>(request_.to()));
-    if (claims.next && claims.next->key == claim_key(request_.name(), lease_of(successor))) {
-      // New claims queue behind the successor's, so it stays next as long as it exists.
-      command.if_create_revision(claims.next->key, claims.next->create);
-    } else if (claims.claims > 1) {
-      return refuse(GrpcCode::kFailedPrecondition, reason::kForeignWaiters,
-                    "clients of etcd's recipe are waiting and cannot be bypassed");
-    } else if (!elect(state, successor, command)) {
-      return refuse(GrpcCode::kNotFound, reason::kNoCandidate, "that session is not a candidate in the election");
+    // Watchers must see the term end before the next one begins.
+    if (const auto owner = owner_of(state, request_.name())) end_term(state, *owner, command);
+    if (const auto refusal =
+            pin_successor(command, state, request_.name(), Revision(request_.token()), LeaseId(request_.to()))) {
+      fail(native_error(*refusal));
+      return true;
     }
     write_command(command.build());
     return true;
@@ -152,12 +195,6 @@ class HandOverCall final : public ReadModifyWriteCall {
   }
 
  private:
-  // In etcd's recipes, only the value tells an election's claim from a lock's.
-  [[nodiscard]] static bool is_term(const keyspace::View& state, const keyspace::KeyValue& claim) {
-    if (!is_on_original_lease(claim)) return false;
-    if (state.session(session_of(claim.lease)) == nullptr) return !claim.value.empty();
-    return claim_record_of(state, claim.key).kind == ClaimKind::kElection;
-  }
   // The leader learns of it in the same way as of a forced release.
   void end_term(const keyspace::View& state, const keyspace::KeyValue& claim, CommandBuilder& command) {
     const v1::LockClaim leader = lock_claim_of(state, claim);
@@ -169,26 +206,9 @@ class HandOverCall final : public ReadModifyWriteCall {
     }
     command.erase_record(claim_record_key(claim.key)).erase(claim.key);
   }
-  [[nodiscard]] bool elect(const keyspace::View& state, SessionId successor, CommandBuilder& command) const {
-    const keyspace::Record* record = state.system_record(candidate_record_key(request_.name(), successor));
-    const auto candidate = record == nullptr ? std::nullopt : candidate_of(successor, *record);
-    // The record of an ended session stays until its lease has been removed.
-    if (!candidate || !state.lease(lease_of(successor))) return false;
-    // If a plain key has the name of the candidate's claim, the command's guard would fail at every attempt.
-    if (state.get(claim_key(request_.name(), lease_of(successor)))) return false;
-    const std::string prefix = claim_prefix(request_.name());
-    command.if_none_created_after(prefix, claim_prefix_end(prefix), state.revision());
-    add_elect_candidate(command, state, request_.name(), *candidate);
-    return true;
-  }
-  bool refuse(GrpcCode code, std::string_view reason, std::string_view message) {
-    fail(native_error(code, reason, message));
-    return true;
-  }
 
   v1::HandOverElection request_;
   std::string leader_description_;
-  uint32_t attempts_ = 0;
 };
 
 }  // namespace
@@ -197,5 +217,6 @@ constinit const InspectionFactory kLeaderOfElection = make_inspection<LeaderOfEl
 constinit const InspectionFactory kDescribeElection = make_inspection<DescribeElectionCall>;
 constinit const InspectionFactory kListElections = make_inspection<ListElectionsCall>;
 constinit const InspectionFactory kHandOver = make_inspection<HandOverCall>;
+constinit const InspectionFactory kBreakTerm = make_inspection<BreakTermCall>;
 
 }  // namespace conclave::coordination

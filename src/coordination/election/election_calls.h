@@ -9,5 +9,6 @@ extern const InspectionFactory kLeaderOfElection;
 extern const InspectionFactory kDescribeElection;
 extern const InspectionFactory kListElections;
 extern const InspectionFactory kHandOver;
+extern const InspectionFactory kBreakTerm;
 
 }  // namespace conclave::coordination

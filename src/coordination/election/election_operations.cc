@@ -1,6 +1,7 @@
 #include "coordination/election/election_operations.h"
 
 #include "base/mark.h"
+#include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
@@ -42,6 +43,7 @@ Plan CampaignOperation::plan(const OperationContext& context) {
   command.if_create_revision(claim_key(name, lease), Revision())
       .if_record_written_at(record, LogIndex())
       .put_record(record, encode(CandidateRecord{.priority = campaign.priority(), .value = campaign.value()}), lease);
+  if (backend_.feature_level() >= kClaimsFeatureLevel) command.if_no_group(claim_prefix(name));
   return command;
 }
 
@@ -49,7 +51,8 @@ Outcome CampaignOperation::on_applied(const OperationContext& context, bool) {
   return track_claims(backend_, claims_, context, ClaimKind::kElection);
 }
 
-Outcome CampaignOperation::on_guard_failed(const OperationContext&, uint64_t) {
+Outcome CampaignOperation::on_guard_failed(const OperationContext&, uint64_t guard) {
+  if (guard > 1) return kNameOfGroup;
   return Refusal{kAlreadyExists, reason::kAlreadyHeld, "the session has a claim on that name"};
 }
 
@@ -120,7 +123,8 @@ Plan ResignOrTransferOperation::plan(const OperationContext& context) {
   }
   // The gate would refuse the successor's claim, and the resignation with it.
   const keyspace::Namespace* const space = view.namespaces().of_name(name);
-  if (leads && line.claims == 1 && (space == nullptr || !space->move.blocks_writes())) {
+  const bool has_room = leads && (transfers ? make_room_for_successor(command, view, line) : line.claims == 1);
+  if (has_room && (space == nullptr || !space->move.blocks_writes())) {
     std::optional<Candidate> next;
     if (transfers) {
       const keyspace::Record* candidate = view.system_record(candidate_record_key(name, to));
@@ -129,8 +133,7 @@ Plan ResignOrTransferOperation::plan(const OperationContext& context) {
       next = elections_.best_candidate(view, name, context.session);
     }
     if (next) {
-      const std::string prefix = claim_prefix(name);
-      command.if_none_created_after(prefix, claim_prefix_end(prefix), view.revision());
+      require_no_new_claim(command, view, name);
       add_elect_candidate(command, view, name, *next);
       return command;
     }
@@ -138,7 +141,7 @@ Plan ResignOrTransferOperation::plan(const OperationContext& context) {
   if (!transfers) return command;
   if (!context.is_state_current) return NeedsReadRound{};
   if (!leads) return kNotTermOwner;
-  if (line.claims > 1) {
+  if (!has_room) {
     return Refusal{kFailedPrecondition, reason::kForeignWaiters,
                    "clients of etcd's recipe are waiting and cannot be bypassed"};
   }
@@ -156,13 +159,12 @@ Outcome ResignOrTransferOperation::on_applied(const OperationContext& context, b
 // refusal if the number was used by the empty command that is committed before a retry is refused.
 std::optional<Refusal> ResignOrTransferOperation::refusal_of_repeated_attempt(const OperationContext& context) const {
   const v1::Transfer& transfer = context.request.transfer();
-  const std::string prefix = claim_prefix(transfer.name());
   const auto own = backend_.view().get(claim_key(transfer.name(), lease_of(context.session)));
   if (own && own->create.value() == transfer.token()) {
     REACHED(session_refused_before);
     return Refusal{kNotFound, reason::kNoCandidate, "it was refused before: that session was not a candidate"};
   }
-  const auto owner = oldest_direct_claim(backend_.view(), prefix, claim_prefix_end(prefix));
+  const auto owner = owner_of(backend_.view(), transfer.name());
   if (owner && owner->lease.value() == transfer.to()) return std::nullopt;
   return Refusal{kNotFound, reason::kClaimLost,
                  "the operation completed earlier, and the session is no longer the leader"};

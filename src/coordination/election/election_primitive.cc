@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "coordination/election/election_operations.h"
+#include "keyspace/tables/feature_record.h"
 
 namespace conclave::coordination {
 
@@ -40,6 +41,11 @@ void ElectionPrimitive::on_applied(Instant /*now*/, const keyspace::Applied& app
     observers_.on_changes(changes);
   }
   for (const keyspace::RecordChange& change : applied.effects.records) {
+    if (change.key == keyspace::kFeatureLevelRecordKey) {
+      // Claims that were hidden may now lead (claims/claim_level.h).
+      elections_.on_all_changed();
+      observers_.on_all_changed();
+    }
     if (!change.key.starts_with(kCandidateRecordPrefix)) continue;
     elections_.on_record(backend_.view(), change.key);
     std::string name;

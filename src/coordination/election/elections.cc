@@ -1,79 +1,78 @@
 #include "coordination/election/elections.h"
 
 #include "base/mark.h"
+#include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/common/recipe.h"
 
+#include <utility>
+
 namespace conclave::coordination {
 namespace {
 
-// Limits the claim records scanned to tell native claims from etcd clients' claims. An election normally has two at
-// most, and more only if its name is also used for a lock.
-constexpr size_t kClaimRecordsScanMax = 64;
-// Limits the keys below an election's name that are examined one by one.
-constexpr int64_t kClaimsScanMax = 256;
 // Limits the candidates that are skipped because their claim's key already exists.
 constexpr size_t kCandidatesSkippedMax = 64;
 
-// Appends operations that turn a waiting claim back into a candidate record. Returns false for a claim from an older
-// version, which did not store the candidate's priority and age.
-bool add_revert_to_candidate(CommandBuilder& command, const keyspace::View& view, const std::string& name,
-                             const ElectionClaims& line) {
-  const std::string prefix = claim_prefix(name);
-  const std::string key(line.queued_native_claim->key);
-  const LeaseId lease = line.queued_native_claim->lease;
-  const std::string record_key = claim_record_key(key);
-  ClaimRecord was;
-  const keyspace::Record* record = view.system_record(record_key);
-  if (record == nullptr || !decode(record->value, was) || was.campaign_index == LogIndex()) return false;
-  command.if_create_revision(line.owner->key, line.owner->create)
-      .if_create_revision(key, line.queued_native_claim->create)
-      .if_none_created_after(prefix, claim_prefix_end(prefix), view.revision())
-      .erase(key)
-      .erase_record(record_key)
-      .put_record(candidate_record_key(name, session_of(lease)),
-                  encode(CandidateRecord{.priority = was.priority,
-                                         .value = std::string(line.queued_native_claim->value),
-                                         .campaign_index = was.campaign_index}),
-                  lease);
-  return true;
+// Appends operations that turn the waiting claim `queued`, whose record is `was`, back into a candidate record.
+void add_revert_to_candidate(CommandBuilder& command, const keyspace::View& view, const keyspace::KeyValue& owner,
+                             const keyspace::KeyValue& queued, const ClaimRecord& was) {
+  const ByteView name = name_of(queued.key);
+  command.if_create_revision(owner.key, owner.create).if_create_revision(queued.key, queued.create);
+  require_no_new_claim(command, view, name);
+  command.erase(queued.key)
+      .erase_record(claim_record_key(queued.key))
+      .put_record(
+          candidate_record_key(name, session_of(queued.lease)),
+          encode(CandidateRecord{
+              .priority = was.priority, .value = std::string(queued.value), .campaign_index = was.campaign_index}),
+          queued.lease);
+}
+
+// Returns the first claim from the key `from` on that has a record. Each search skips ahead to what the other has
+// found, so neither the claims of etcd's clients nor the records of nested names are read one by one.
+std::optional<keyspace::KeyValue> next_recorded_claim(const keyspace::View& view, const std::string& prefix,
+                                                      std::string from) {
+  while (!from.empty()) {
+    const std::vector<keyspace::KeyValue> claims = view.leased_children(prefix, std::exchange(from, {}), 1);
+    if (claims.empty()) break;
+    view.scan_records(claim_record_key(prefix), claim_record_key(claims.front().key), 1,
+                      [&from](ByteView key, const keyspace::Record&) {
+                        from = key.substr(kClaimRecordPrefix.size());
+                        return false;
+                      });
+    if (from == claims.front().key) return claims.front();
+  }
+  return std::nullopt;
 }
 
 }  // namespace
 
 ElectionClaims election_claims_of(const keyspace::View& view, ByteView name) {
-  ElectionClaims line;
   const std::string prefix = claim_prefix(name);
-  const std::string prefix_end = claim_prefix_end(prefix);
-  line.owner = oldest_direct_claim(view, prefix, prefix_end);
-  const keyspace::KeyRange range = keyspace::KeyRange::of(prefix, prefix_end);
-  line.claims = view.count(range);
-  // Keys of nested names (NAME/SUB/HEX) belong to other elections. If there are too many keys to filter, they count as
-  // etcd clients' claims. That is harmless, because a candidate merely gets its claim earlier.
-  if (line.claims <= kClaimsScanMax) {
-    line.claims = 0;
-    for (const keyspace::KeyValue& each : view.oldest_keys(range, kClaimsScanMax)) {
-      if (!is_claim(prefix, each)) continue;
-      if (++line.claims == 2) line.next = each;
-    }
-  }
+  const std::vector<keyspace::KeyValue> oldest = view.oldest_leased_children(prefix, 2);
+  if (oldest.empty()) return {};
+  ElectionClaims line{.owner = oldest.front(), .claims = view.count_leased_children(prefix)};
+  if (oldest.size() > 1) line.next = oldest.back();
   int64_t of_sessions = 0;
-  const std::string records = claim_record_key(prefix);
-  view.scan_records(records, {}, kClaimRecordsScanMax, [&](ByteView key, const keyspace::Record& record) {
-    ClaimRecord claim;
-    if (!decode(record.value, claim) || claim.kind != ClaimKind::kElection) return true;
-    const ByteView claim_key = key.substr(kClaimRecordPrefix.size());
-    if (!is_direct_child(prefix, claim_key)) return true;
-    const std::optional<keyspace::KeyValue> value = view.get(claim_key);
-    if (!value || !is_on_original_lease(*value)) return true;
+  for (auto claim = next_recorded_claim(view, prefix, prefix); claim;
+       claim = next_recorded_claim(view, prefix, std::string(claim->key) + '\0')) {
+    if (claim_record_of(view, claim->key).kind != ClaimKind::kElection || !is_on_original_lease(*claim)) continue;
     ++of_sessions;
-    if (line.owner && line.owner->key != claim_key) line.queued_native_claim = value;
-    return true;
-  });
+    if (claim->key != oldest.front().key) line.queued_native_claim = claim;
+  }
   line.has_etcd_claim = line.claims > of_sessions;
   return line;
+}
+
+bool make_room_for_successor(CommandBuilder& command, const keyspace::View& view, const ElectionClaims& line) {
+  if (line.claims != 2 || !line.owner || !line.queued_native_claim) return line.claims == 1;
+  ClaimRecord was = claim_record_of(view, line.queued_native_claim->key);
+  if (was.campaign_index != LogIndex()) return false;
+  was.campaign_index = view.index();
+  add_revert_to_candidate(command, view, *line.owner, *line.queued_native_claim, was);
+  return true;
 }
 
 void add_elect_candidate(CommandBuilder& command, const keyspace::View& view, const std::string& name,
@@ -219,16 +218,20 @@ std::optional<std::string> Elections::build_next_command(const keyspace::View& v
   const std::optional<Candidate> candidate = best_candidate(view, name);
   if (!candidate) return std::nullopt;
   const ElectionClaims line = election_claims_of(view, name);
+  // Behind a member, the candidate's claim would show as one more member.
+  if (line.owner && is_group_member(view, *line.owner)) return std::nullopt;
   CommandBuilder command;
   if (!line.owner) {
-    const std::string prefix = claim_prefix(name);
-    command.if_none_created_after(prefix, claim_prefix_end(prefix), view.revision());
+    // A hidden claim only waits, and its guard would read every key below the name.
+    if (!key_that_hides_claims(view, name)) require_no_new_claim(command, view, name);
     add_elect_candidate(command, view, name, *candidate);
   } else if (line.has_etcd_claim && !line.queued_native_claim) {
     REACHED(candidate_bound_behind_others);
     add_elect_candidate(command, view, name, *candidate);
   } else if (!line.has_etcd_claim && line.queued_native_claim) {
-    if (!add_revert_to_candidate(command, view, name, line)) return std::nullopt;
+    const ClaimRecord was = claim_record_of(view, line.queued_native_claim->key);
+    if (was.campaign_index == LogIndex()) return std::nullopt;
+    add_revert_to_candidate(command, view, *line.owner, *line.queued_native_claim, was);
     REACHED(candidate_is_bound_no_more);
   } else {
     return std::nullopt;

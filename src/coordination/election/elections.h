@@ -4,7 +4,7 @@
 // If an election has no claim, the best candidate, by priority and then by age, gets one. If clients of etcd's recipe
 // have claims, the best candidate gets a claim at the tail of their queue, so that they cannot starve it. Such a
 // candidate is called bound, and there is at most one. It turns back into an ordinary candidate when the foreign claims
-// are gone.
+// are gone. A successor that an operator has chosen is pinned: its claim has no campaign index, and so stays.
 #pragma once
 
 #include <cstdint>
@@ -29,7 +29,7 @@ class StateCheck;
 // Summarises the claims that are queued for an election.
 struct ElectionClaims {
   std::optional<keyspace::KeyValue> owner;  // the oldest claim
-  std::optional<keyspace::KeyValue> next;   // the second oldest claim; unset if there are too many keys to scan
+  std::optional<keyspace::KeyValue> next;   // the second oldest claim
   bool has_etcd_claim = false;              // true if a client of etcd's recipe has a claim
   std::optional<keyspace::KeyValue> queued_native_claim;  // the claim of a native candidate that waits behind the owner
   int64_t claims = 0;
@@ -100,6 +100,11 @@ class Elections {
 // Appends the operations that replace a candidate's record with a claim, guarded by the record being unchanged.
 void add_elect_candidate(CommandBuilder& command, const keyspace::View& view, const std::string& name,
                          const Candidate& candidate);
+
+// Returns whether the command may put a successor directly behind the owner. If a pinned successor is the only one in
+// the way, the command turns it back into a candidate.
+[[nodiscard]] bool make_room_for_successor(CommandBuilder& command, const keyspace::View& view,
+                                           const ElectionClaims& line);
 
 // Observers get a shorter list of candidates, because it is sent on every change.
 inline constexpr size_t kObservedCandidatesMax = 32;

@@ -18,32 +18,36 @@ void insert_bounded(Ordered& all, size_t count) {
   if (all.size() > count) all.erase(std::prev(all.end()));
 }
 
+// Marks the description as cut short if it has none.
+bool has_room_for_claim(v1::SessionDescription& session) {
+  session.set_more_claims(static_cast<size_t>(session.claims_size()) == kListedClaimsMax);
+  return !session.more_claims();
+}
+
 }  // namespace
 
 // ---- Describing one lock or election ----
 
-ClaimScan::ClaimScan(ByteView name)
-    : name_(name), prefix_(claim_prefix(name)), prefix_end_(claim_prefix_end(prefix_)), scan_from_(prefix_) {}
+ClaimScan::ClaimScan(ByteView name) : name_(name), prefix_(claim_prefix(name)), scan_from_(prefix_) {}
 
 bool ClaimScan::step(const View& view, size_t keys_max) {
   if (scan_from_ == prefix_) {
-    const std::optional<KeyValue> owner = oldest_direct_claim(view, prefix_, prefix_end_);
+    const std::optional<KeyValue> owner = oldest_direct_claim(view, prefix_);
     if (owner && holder_limit_of(view, *owner) > 1) shared_queue_ = std::make_unique<SharedLockQueue>();
   }
-  const std::optional<std::string> next =
-      view.scan(KeyRange::of(scan_from_, prefix_end_), keys_max, [this, &view](const KeyValue& key) {
-        if (!is_claim(prefix_, key)) return true;
-        ++count_;
-        if (shared_queue_ != nullptr) {
-          shared_queue_->put({.create = key.create, .key = std::string(key.key)}, holder_limit_of(view, key));
-          return true;
-        }
-        oldest_claims_.emplace(key.create, std::string(key.key));
-        insert_bounded(oldest_claims_, kListedWaitersMax + 1);
-        return true;
-      });
-  if (next) scan_from_ = *next;
-  return !next;
+  const std::vector<KeyValue> claims = view.leased_children(prefix_, scan_from_, keys_max);
+  for (const KeyValue& key : claims) {
+    ++count_;
+    if (shared_queue_ != nullptr) {
+      shared_queue_->put({.create = key.create, .key = std::string(key.key)}, holder_limit_of(view, key));
+    } else {
+      oldest_claims_.emplace(key.create, std::string(key.key));
+      insert_bounded(oldest_claims_, kListedWaitersMax + 1);
+    }
+  }
+  if (claims.size() < keys_max) return true;
+  scan_from_.assign(claims.back().key).push_back('\0');
+  return false;
 }
 
 int64_t ClaimScan::waiter_count(const std::optional<KeyValue>& owner) const {
@@ -54,7 +58,7 @@ v1::LockDescription ClaimScan::lock(const View& view) const {
   v1::LockDescription out;
   out.set_name(name_);
   out.set_revision(view.revision().value());
-  const std::optional<KeyValue> owner = oldest_direct_claim(view, prefix_, prefix_end_);
+  const std::optional<KeyValue> owner = oldest_direct_claim(view, prefix_);
   if (owner) *out.mutable_owner() = lock_claim_of(view, *owner);
   if (shared_queue_ != nullptr) {
     describe_shared(view, out);
@@ -90,7 +94,7 @@ v1::ElectionDescription ClaimScan::election(const View& view) const {
   v1::ElectionDescription out;
   out.set_name(name_);
   *out.mutable_leader() = leadership_of(view, name_);
-  out.set_claims_waiting(waiter_count(oldest_direct_claim(view, prefix_, prefix_end_)));
+  out.set_claims_waiting(waiter_count(oldest_direct_claim(view, prefix_)));
   return out;
 }
 
@@ -230,7 +234,8 @@ v1::LockDescription describe_lock(const View& view, const NameScan::FoundName& n
   const std::vector<KeyValue> holders = holders_of(view, name.name, kListedWaitersMax);
   if (!holders.empty()) *out.mutable_owner() = lock_claim_of(view, holders.front());
   out.set_holding(static_cast<int64_t>(holders.size()));
-  out.set_waiting(std::max<int64_t>(0, name.claims - out.holding()));
+  // The name's count includes neither a foreign key nor a claim in its lock delay.
+  out.set_waiting(std::max<int64_t>(0, name.claims - std::ranges::count_if(holders, is_on_original_lease)));
   return out;
 }
 
@@ -275,7 +280,7 @@ bool SessionScan::step(const View& view, size_t claims_max, v1::SessionDescripti
     scan_from_.assign(key).push_back('\0');
     std::string name;
     SessionId candidate;
-    more = key.starts_with(kCandidateRecordPrefix) && static_cast<size_t>(out.claims_size()) < kListedClaimsMax;
+    more = key.starts_with(kCandidateRecordPrefix) && has_room_for_claim(out);
     if (!more || !decode_candidate_key(key, name, candidate)) return more;
     v1::Claim& claim = *out.add_claims();
     claim.set_name(name);
@@ -287,9 +292,9 @@ bool SessionScan::step(const View& view, size_t claims_max, v1::SessionDescripti
 
 // Returns false when the description is full.
 bool SessionScan::add_claim(const View& view, const std::string& key, v1::SessionDescription& out) const {
-  if (static_cast<size_t>(out.claims_size()) == kListedClaimsMax) return false;
   const std::optional<KeyValue> value = view.get(key);
   if (!value || !is_on_original_lease(*value)) return true;
+  if (!has_room_for_claim(out)) return false;
   const ByteView name = name_of(value->key);
   const std::optional<KeyValue> holder = holder_of(view, name, value->create.value());
   v1::Claim& claim = *out.add_claims();

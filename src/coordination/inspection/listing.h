@@ -51,7 +51,6 @@ class ClaimScan {
 
   std::string name_;
   std::string prefix_;
-  std::string prefix_end_;
   std::string scan_from_;
   // Holds the owner and the oldest kListedWaitersMax waiters.
   std::set<std::pair<Revision, std::string>> oldest_claims_;
@@ -66,6 +65,7 @@ class CandidateScan {
   explicit CandidateScan(ByteView name);
   bool step(const keyspace::View& view, size_t records_max);
   void describe(const keyspace::View& view, v1::ElectionDescription& out) const;
+  [[nodiscard]] int64_t count() const { return count_; }
 
  private:
   std::string name_;

@@ -10,6 +10,7 @@
 #include "coordination/claims/owned_claim.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
+#include "coordination/inspection/break_call.h"
 #include "coordination/inspection/listing.h"
 #include "coordination/inspection/named_calls.h"
 #include "keyspace/interface.h"
@@ -25,10 +26,9 @@ constexpr Duration kReleasePollInterval = std::chrono::milliseconds(100);
 
 void add_age(InspectionHost& host, const std::string& name, v1::LockClaim& claim) {
   host.ages().of_claim(host.now(), name, Revision(claim.token())).write_to(claim);
-  // A claim is in its lock delay if it has been moved away from the lease whose id is in its key.
-  const std::optional<keyspace::KeyValue> key = keyspace::KeyspaceView(host.keyspace()).get(claim.key());
-  claim.set_is_delayed(key && key->version > 1 && !is_on_original_lease(*key) &&
-                       parse_hex(key->key.substr(name_of(key->key).size() + 1)));
+  const keyspace::KeyspaceView view(host.keyspace());
+  const std::optional<keyspace::KeyValue> key = view.get(claim.key());
+  claim.set_is_delayed(key && is_in_lock_delay(view, *key));
 }
 
 v1::LockDescription with_ages(InspectionHost& host, v1::LockDescription lock) {
@@ -77,7 +77,7 @@ class ListLocksCall final : public ListNamesCall<v1::ListLocks, v1::LockList> {
   NameScan::NameKind name_kind() const override { return NameScan::NameKind::kLocks; }
   bool has_filter() const override { return request().only_waited_for(); }
   AddResult add(const FoundName& name, v1::LockList& list) override {
-    if (has_filter() && name.claims < 2) return AddResult::kLeftOut;
+    if (has_filter() && view().count_leased_children(claim_prefix(name.name)) < 2) return AddResult::kLeftOut;
     // A revoked permission can hide a name whose scan has begun.
     if (name.name != std::exchange(scanned_name_, name.name)) claim_scan_.reset();
     if (claim_scan_ && !claim_scan_->step(view(), kClaimKeysPerStep)) return AddResult::kNeedsAnotherStep;
@@ -118,8 +118,9 @@ class RequestReleaseCall final : public NamedResourceCall<v1::RequestReleaseOfLo
     if (!owner) {
       fail_as_not_held();
     } else if (!claim_) {
-      fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotASession,
-                        fmt::format("{} is a member of a group, and no claim of a lock", owner->key)));
+      fail(native_error(
+          GrpcCode::kFailedPrecondition, reason::kNotASession,
+          fmt::format("{} is a member of a group or data with a lease, and no claim of a lock", owner->key)));
     } else if (!claim_->is_session) {
       fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotASession,
                         fmt::format("{} is held by a client of etcd's recipe, which cannot be asked", claim_->key)));
@@ -246,6 +247,7 @@ constinit const InspectionFactory kValidateLock = make_inspection<ValidateLockCa
 constinit const InspectionFactory kDescribeLock = make_inspection<DescribeLockCall>;
 constinit const InspectionFactory kListLocks = make_inspection<ListLocksCall>;
 constinit const InspectionFactory kRequestRelease = make_inspection<RequestReleaseCall>;
+constinit const InspectionFactory kBreakLock = make_inspection<BreakCall>;
 constinit const InspectionFactory kForceRelease = make_inspection<ForceReleaseCall>;
 
 }  // namespace conclave::coordination

@@ -9,6 +9,7 @@ extern const InspectionFactory kValidateLock;
 extern const InspectionFactory kDescribeLock;
 extern const InspectionFactory kListLocks;
 extern const InspectionFactory kRequestRelease;
+extern const InspectionFactory kBreakLock;
 extern const InspectionFactory kForceRelease;
 
 }  // namespace conclave::coordination

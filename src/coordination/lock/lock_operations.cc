@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/mark.h"
+#include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
@@ -86,6 +87,7 @@ std::optional<Duration> AcquireOperation::wait_timeout(const v1::SessionRequest&
 // Returns nullopt while the shared lock's queue is still loading.
 std::optional<bool> AcquireOperation::is_free(const std::string& name, uint32_t at_once) {
   const keyspace::View& view = backend_.view();
+  if (key_that_hides_claims(view, name)) return false;
   const std::optional<keyspace::KeyValue> oldest = owner_of(view, name);
   if (!oldest) return true;
   if (at_once <= 1 || holder_limit_of(view, *oldest) == 1) return false;
@@ -125,15 +127,17 @@ Plan AcquireOperation::plan(const OperationContext& context) {
       if (claims_.find(context.session, name) != nullptr) {
         return Refusal{kAlreadyExists, reason::kAlreadyHeld, "the session has a claim on that name"};
       }
+      if (const auto owner = owner_of(view, name); owner && is_group_member(view, *owner)) return kNameOfGroup;
       return Refusal{kAborted, reason::kWouldBlock, "the lock is held or has waiters"};
     }
   }
   CommandBuilder command;
   for (const std::string& name : context.names) command.if_create_revision(claim_key(name, lease), Revision());
-  if (acquire.try_()) {
-    for (const std::string& name : context.names) {
-      const std::string prefix = claim_prefix(name);
-      command.if_none_created_after(prefix, claim_prefix_end(prefix), view.revision());
+  for (const std::string& name : context.names) {
+    if (acquire.try_()) {
+      require_no_new_claim(command, view, name);
+    } else if (backend_.feature_level() >= kClaimsFeatureLevel) {
+      command.if_no_group(claim_prefix(name));
     }
   }
   const bool remembers = acquire.lock_delay_ms() > 0 || !acquire.note().empty();
@@ -161,6 +165,10 @@ Outcome AcquireOperation::on_applied(const OperationContext& context, bool) {
 Outcome AcquireOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
   if (guard < context.names.size()) {
     return Refusal{kAlreadyExists, reason::kAlreadyHeld, "the session has a claim on that name"};
+  }
+  for (const std::string& name : context.names) {
+    const std::optional<keyspace::KeyValue> owner = owner_of(backend_.view(), name);
+    if (owner && is_group_member(backend_.view(), *owner)) return kNameOfGroup;
   }
   // Of the claims that are tried together, one is created in each round. If the lock is shared, the rest may still fit.
   const uint32_t holders = std::min<uint32_t>(context.request.acquire().at_once(), kHolderLimitMax);

@@ -6,6 +6,10 @@
 
 namespace conclave::coordination {
 
+inline constexpr Refusal kNameOfGroup{
+    keyspace::GrpcCode::kFailedPrecondition, reason::kNameTaken,
+    "the name is in use as a group's, and a claim would wait for its members: choose another, such as NAME/leader"};
+
 // Creates a claim on each name in one log entry. The operation completes when all claims are granted.
 class AcquireOperation final : public Operation {
  public:

@@ -4,6 +4,7 @@
 // recipe on the session's lease.
 #include <algorithm>
 
+#include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
 #include "coordination/claims/session_claims.h"
 #include "coordination/common/state_check.h"
@@ -47,9 +48,8 @@ void check_claim_against_line(StateCheck& check, const std::string& name, const 
     // A grant is final, even if a put then gives an older key a lease or lowers a holder limit.
     check.expect(found->holds || found->is_at_or_behind_overwritten, "{} is granted out of turn", claim.key);
   } else if (found->holds) {
-    const std::string prefix = claim_prefix(name);
-    const auto keys = static_cast<size_t>(check.view().count(keyspace::KeyRange::of(prefix, claim_prefix_end(prefix))));
-    check.expect(keys - line.size() >= kNestedKeysScanMax, "{} holds the lock, but still waits", claim.key);
+    check.expect(key_that_hides_claims(check.view(), name).has_value(), "{} holds the lock, but still waits",
+                 claim.key);
   }
 }
 

@@ -1,7 +1,9 @@
 #include "keyspace/commands/condition_evaluator.h"
 
 #include <algorithm>
+#include <utility>
 
+#include "base/claim_name.h"
 #include "keyspace/common/compare.h"
 
 namespace conclave::keyspace {
@@ -51,6 +53,16 @@ bool ConditionEvaluator::evaluate_guards(std::span<const Guard> guards, uint32_t
         break;
       case Guard::Kind::kSession:
         holds = tables_.session(SessionId(guard.number)) != nullptr;
+        break;
+      case Guard::Kind::kNoNewerClaim:
+        holds = std::cmp_less_equal(store_.tree().leased_children_totals(guard.key).newest, guard.number);
+        break;
+      case Guard::Kind::kNoGroup:
+        holds = std::ranges::all_of(store_.tree().oldest_leased_children(guard.key, 1), [this](const Key* oldest) {
+          const int64_t lease = oldest->head->lease();
+          return is_named_after_lease(oldest->bytes(), LeaseId(lease)) ||
+                 tables_.session(SessionId(static_cast<uint64_t>(lease))) == nullptr;
+        });
         break;
     }
     if (!holds) {

@@ -37,6 +37,9 @@ struct Guard {
     kLease = 3,          // lease `number` exists
     kLeaseAbsent = 4,    // lease `number` does not exist
     kSession = 5,        // session `number` exists
+    // These two are about the leased keys directly below the prefix `key`, and need feature level 10.
+    kNoNewerClaim = 6,  // none was created after revision `number`
+    kNoGroup = 7,       // the oldest is not a group's member: a session's key that is not named after the session
   };
   Kind kind = Kind::kCompare;
   ByteView key;  // the record's key for kRecordVersion, or the encoded Compare for kCompare

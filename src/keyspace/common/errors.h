@@ -134,7 +134,10 @@ enum class GrpcCode : uint8_t {
   X(kNamespaceWriteRate, kResourceExhausted, "etcdserver: too many requests")                                      \
   X(kNamespaceWatches, kResourceExhausted, "etcdserver: too many requests")                                        \
   X(kNamespaceWaiters, kResourceExhausted, "etcdserver: too many requests")                                        \
-  X(kNamespaceClosed, kPermissionDenied, "etcdserver: permission denied")
+  X(kNamespaceClosed, kPermissionDenied, "etcdserver: permission denied")                                          \
+  X(kKeyWouldTakeLock, kFailedPrecondition,                                                                        \
+    "NAME_TAKEN: with a lease, this key would displace the holder of the lock or election that it lies directly "  \
+    "below; delete the key first, or use another name")
 
 enum class ErrorId : uint8_t {
 #define X(identifier, code, text) identifier,

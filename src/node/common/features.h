@@ -13,6 +13,7 @@
 
 #include "base/bytes.h"
 #include "keyspace/keyspace.h"
+#include "keyspace/tables/feature_record.h"
 
 namespace conclave::node {
 
@@ -28,9 +29,11 @@ namespace conclave::node {
 //      move in a namespace's record; commands that write at several revisions; spares and stop permits; schedules
 //   9: the weights of a pool's items, its pace, drains that outlast a session, and records of failing workers;
 //      permits that no timer ends
-inline constexpr uint64_t kFeatureLevelMax = 9;
+//  10: guards on the leased keys directly below a name; claims are granted behind any number of older keys; records
+//      that keep a lease from being renewed
+inline constexpr uint64_t kFeatureLevelMax = 10;
 
-inline constexpr std::string_view kFeatureLevelRecordKey = "feature-level";
+using keyspace::kFeatureLevelRecordKey;
 
 [[nodiscard]] std::string encode_feature_level(uint64_t level);
 // Returns the cluster's level, which defaults to 1. Returns nullopt if a newer build wrote an unreadable record.

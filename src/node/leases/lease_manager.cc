@@ -5,6 +5,7 @@
 
 #include "base/mark.h"
 #include "coordination/claims/session_end.h"
+#include "coordination/common/claim_record.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/common/retired_sessions.h"
 #include "keyspace/interface.h"
@@ -29,6 +30,11 @@ constexpr size_t kLeasesLoadedPerBatch = 4096;
 keyspace::NamespaceId owner_id_of(const keyspace::Keyspace& keyspace, LeaseId id) {
   const keyspace::Lease* const lease = keyspace.namespaces().empty() ? nullptr : keyspace.tables().visible_lease(id);
   return id_of(lease == nullptr ? nullptr : keyspace.namespaces().of_lease(*lease));
+}
+
+bool has_broken_claim(const keyspace::Lease& lease) {
+  const auto first = lease.records.lower_bound(coordination::kExpireRecordPrefix);
+  return first != lease.records.end() && first->starts_with(coordination::kExpireRecordPrefix);
 }
 
 }  // namespace
@@ -108,6 +114,7 @@ int64_t LeaseManager::renew_or_query(Instant now, LeaseId lease, bool is_renewal
   if (is_renewal) {
     // etcd's clients can renew a session's lease without its secret.
     if (coordination::is_retired(state_.keyspace().session(info->session))) return 0;
+    if (has_broken_claim(*state_.keyspace().tables().visible_lease(lease))) return 0;
     if (state_.keyspace().namespaces().is_left_to_expire(*state_.keyspace().tables().visible_lease(lease))) {
       REACHED(move_renewal_refused);
       return 0;

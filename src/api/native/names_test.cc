@@ -1,0 +1,185 @@
+// Tests locks and elections whose names have other keys below them, and breaks that end on evidence.
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include <google/protobuf/text_format.h>
+#include <gtest/gtest.h>
+
+#include "api/testing/sessions.h"
+#include "etcd/election.pb.h"
+#include "etcd/lock.pb.h"
+
+namespace conclave::api {
+namespace {
+
+using namespace std::chrono_literals;
+
+// Session 1 has a TTL of 5 s. Sessions 2 and 3 outlast every test.
+class NamesTest : public ::testing::Test {
+ protected:
+  NamesTest() {
+    cluster.elect();
+    stream = std::make_unique<testing::SessionStream>(cluster);
+    for (const int64_t session : {1, 2, 3})
+      stream->ask(testing::SessionStream::open_request(session, session == 1 ? 5000 : 500'000));
+  }
+  template <class Message>
+  static Message parse(const std::string& text) {
+    Message message;
+    EXPECT_TRUE(google::protobuf::TextFormat::ParseFromString(text, &message)) << text;
+    return message;
+  }
+  // Returns the reason of the refusal, or nothing.
+  std::string send(int64_t session, std::string_view operation) {
+    stream->send_request(
+        parse<v1::SessionRequest>(fmt::format("session: {} sequence: {} {}", session, ++sequence, operation)));
+    std::string reason;
+    for (const v1::SessionResponse& each : stream->take_responses()) reason += each.error().reason();
+    return reason;
+  }
+  template <class Request>
+  std::unique_ptr<testing::FakeCall> call(const std::string& method, const std::string& text) {
+    return cluster.call("/conclave.v1." + method, parse<Request>(text));
+  }
+  v1::LockClaim owner() {
+    return call<v1::DescribeLock>("Locks/Describe", "name: 'a'")->answer<v1::LockDescription>().owner();
+  }
+  int64_t leader() { return call<v1::GetLeader>("Elections/Leader", "name: 'a'")->answer<v1::Leadership>().lease(); }
+  std::string claim() { return fmt::format("name: 'a' token: {} ", owner().token()); }
+  // Renews session 1 once a second, and returns how often that succeeded.
+  int renew_for(int seconds) {
+    int renewals = 0;
+    for (int i = 0; i < seconds; ++i) {
+      cluster.advance(990ms);
+      stream->send_request(parse<v1::SessionRequest>("keep_alive { sessions: 1 }"));
+      for (const v1::SessionResponse& each : stream->take_responses())
+        renewals += each.has_kept() && each.kept().gone().empty() && each.kept().failed().empty() ? 1 : 0;
+    }
+    return renewals;
+  }
+
+  testing::Cluster cluster;
+  std::unique_ptr<testing::SessionStream> stream;
+  uint64_t sequence = 0;
+};
+
+TEST_F(NamesTest, OlderKeysNeitherHoldALockNorDefeatPriorities) {
+  for (int i = 0; i < 4200; ++i) cluster.put(fmt::format("a/{}/2", i), "data", i % 2 == 0 ? 0 : 2);
+  EXPECT_EQ(leader(), 0);
+  ASSERT_EQ(send(1, "acquire { names: 'a' try: true }"), "");
+  send(1, "release { " + claim() + "}");
+  for (const int session : {1, 2, 3}) send(session, fmt::format("campaign {{ name: 'a' priority: {} }}", session));
+  ASSERT_EQ(leader(), 1);
+  send(1, "resign { " + claim() + "}");
+  EXPECT_EQ(leader(), 3);
+}
+
+TEST_F(NamesTest, AGroupsNameIsRefusedAndItsMemberDoesNotLead) {
+  send(1, "join { group: 'a' member: 'w' }");
+  EXPECT_EQ(send(2, "campaign { name: 'a' }"), "NAME_TAKEN");
+  EXPECT_EQ(send(2, "acquire { names: 'b' names: 'a' }"), "NAME_TAKEN");
+  EXPECT_EQ(send(2, "acquire { names: 'a' try: true }"), "NAME_TAKEN");
+  EXPECT_EQ(leader(), 0);
+  EXPECT_EQ(send(2, "campaign { name: 'a/leader' }"), "");
+}
+
+TEST_F(NamesTest, DataThatBlocksALockIsListedAndNeverBroken) {
+  cluster.grant(60, 0xabc);
+  for (int version = 1; version <= 2; ++version) cluster.put("a/17", "an order", 0xabc);
+  send(1, "acquire { names: 'a' }");
+  const auto list = call<v1::ListLocks>("Locks/List", "only_waited_for: true")->answer<v1::LockList>();
+  ASSERT_EQ(list.locks_size(), 1);
+  EXPECT_EQ(list.locks(0).waiting(), 1);
+  EXPECT_FALSE(owner().is_delayed());
+  EXPECT_TRUE(call<v1::BreakLock>("Locks/Break", claim())->outcome().contains("NAME_TAKEN"));
+  EXPECT_FALSE(call<v1::ForceReleaseLock>("Locks/ForceRelease", claim() + "now: true")->answer<v1::Released>().held());
+  EXPECT_EQ(owner().key(), "a/17");
+}
+
+TEST_F(NamesTest, AnOlderKeyCannotDisplaceTheHolderByGettingALease) {
+  cluster.put("a/config", "");
+  send(1, "acquire { names: 'a' }");
+  const auto put = cluster.call("/etcdserverpb.KV/Put", parse<etcdserverpb::PutRequest>("key: 'a/config' lease: 2"));
+  EXPECT_TRUE(put->outcome().contains("NAME_TAKEN"));
+  EXPECT_EQ(owner().key(), "a/1");
+}
+
+TEST_F(NamesTest, ABreakOfADeafHolderWaitsForItsExpiryAndItsLockDelay) {
+  send(1, "acquire { names: 'a' lock_delay_ms: 3000 }");
+  send(1, "acquire { names: 'b' }");
+  send(2, "acquire { names: 'a' }");
+  EXPECT_EQ(call<v1::BreakLock>("Locks/Break", claim() + "dry_run: true")->answer<v1::BreakOutcome>().also_ends(),
+            "the lock 'b'");
+  EXPECT_EQ(renew_for(7), 7);
+  const auto broken = call<v1::BreakLock>("Locks/Break", claim());
+  EXPECT_EQ(renew_for(10), 5);
+  EXPECT_EQ(owner().lease(), 1) << "its last renewal still holds";
+  cluster.advance(2s);
+  EXPECT_TRUE(owner().is_delayed());
+  EXPECT_EQ(broken->outcome(), "open");
+  cluster.advance(2s);
+  EXPECT_EQ(broken->outcome(), "OK");
+  EXPECT_EQ(owner().lease(), 2);
+}
+
+TEST_F(NamesTest, AHolderThatLetsGoInTimeKeepsItsSession) {
+  send(1, "acquire { names: 'a' }");
+  const auto broken = call<v1::BreakLock>("Locks/Break", claim() + "reason: 'it hangs'");
+  EXPECT_EQ(stream->answer().release_requested().note(), "it will be released by force: it hangs");
+  send(1, "release { " + claim() + "}");
+  send(1, "acquire { names: 'a' }");
+  EXPECT_EQ(renew_for(12), 12);
+  EXPECT_EQ(broken->outcome(), "OK");
+}
+
+TEST_F(NamesTest, ABreakCanBeCancelledOnlyUntilRenewalsHaveStopped) {
+  send(1, "acquire { names: 'a' }");
+  call<v1::BreakLock>("Locks/Break", claim())->cancel();
+  EXPECT_EQ(renew_for(7), 7);
+  const auto broken = call<v1::BreakLock>("Locks/Break", claim());
+  EXPECT_EQ(renew_for(6), 5);
+  broken->cancel();
+  EXPECT_EQ(renew_for(6), 0);
+  EXPECT_EQ(owner().token(), 0);
+}
+
+TEST_F(NamesTest, TheLastChosenSuccessorLeadsOnceTheTermHasExpired) {
+  for (const int session : {1, 2, 3}) send(session, fmt::format("campaign {{ name: 'a' priority: {} }}", -session));
+  call<v1::BreakTerm>("Elections/Break", claim() + "to: 2")->cancel();
+  const auto broken = call<v1::BreakTerm>("Elections/Break", claim() + "to: 3");
+  EXPECT_EQ(renew_for(10), 5);
+  EXPECT_EQ(leader(), 1);
+  cluster.advance(1s);
+  EXPECT_EQ(broken->outcome(), "OK");
+  ASSERT_EQ(leader(), 3);
+  send(3, "resign { " + claim() + "}");
+  EXPECT_EQ(leader(), 2);
+}
+
+TEST_F(NamesTest, ALeaderKeepsItsSessionIfTheSuccessorHasLeft) {
+  for (const int session : {1, 2}) send(session, "campaign { name: 'a' }");
+  const auto broken = call<v1::BreakTerm>("Elections/Break", claim() + "to: 2");
+  call<v1::KillSession>("Sessions/Kill", "session: 2");
+  EXPECT_EQ(renew_for(8), 8);
+  EXPECT_TRUE(broken->outcome().contains("NO_CANDIDATE"));
+}
+
+TEST_F(NamesTest, ACountIsWholeOrSaysThatItIsNot) {
+  for (int session = 10; session < 310; ++session) {
+    stream->ask(testing::SessionStream::open_request(session, 500'000));
+    sequence = 0;
+    send(session, "campaign { name: 'a' }");
+  }
+  EXPECT_EQ(call<v1::ListElections>("Elections/List", "")->answer<v1::ElectionList>().elections(0).waiting(), 299);
+  const auto is_cut_short = [this] {
+    return call<v1::DescribeSession>("Sessions/Describe", "session: 2")->answer<v1::SessionDescription>().more_claims();
+  };
+  for (int i = 0; i < 1000; ++i) cluster.put(fmt::format("n{}/2", i), "", 2);
+  EXPECT_FALSE(is_cut_short());
+  cluster.put("one more/2", "", 2);
+  EXPECT_TRUE(is_cut_short());
+}
+
+}  // namespace
+}  // namespace conclave::api

@@ -1,0 +1,146 @@
+#include "coordination/inspection/break_call.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "base/key_layout.h"
+#include "base/release_notice.h"
+#include "coordination/claims/claim_level.h"
+#include "coordination/claims/holders.h"
+#include "coordination/common/recipe.h"
+
+namespace conclave::coordination {
+namespace {
+
+constexpr Duration kBreakPollInterval = std::chrono::milliseconds(100);
+// etcd's leases can last for centuries, which would overflow a timer.
+constexpr std::chrono::milliseconds kBreakTtlMax = std::chrono::years(1);
+constexpr size_t kHoldingsNamedMax = 8;
+
+std::string describe_holding(const keyspace::View& view, LeaseId lease, ByteView key) {
+  if (key.starts_with(kOwnershipKeyPrefix))
+    return fmt::format("the task or item '{}'", key.substr(kOwnershipKeyPrefix.size()));
+  if (!is_named_after_lease(key, lease)) return fmt::format("the member or key '{}'", key);
+  return fmt::format("the {} '{}'", claim_record_of(view, key).kind == ClaimKind::kElection ? "term" : "lock",
+                     name_of(key));
+}
+
+std::string describe_other_holdings(const keyspace::Keyspace& keyspace, const OwnedClaim& claim, bool may_name) {
+  const keyspace::KeyspaceView view(keyspace);
+  std::vector<std::string> parts;
+  for (const std::string& key : view.lease_keys(claim.lease, {}, kHoldingsNamedMax)) {
+    if (may_name && key != claim.key && key.size() <= kNameBytesMax && is_utf8(key))
+      parts.push_back(describe_holding(view, claim.lease, key));
+  }
+  const size_t unnamed = keyspace.tables().visible_lease(claim.lease)->keys.size() - 1 - parts.size();
+  if (unnamed > 0) parts.push_back(fmt::format("{} more of its keys", unnamed));
+  view.scan_lease_records(claim.lease, kCandidateRecordPrefix, 1, [&parts](ByteView key, const keyspace::Record&) {
+    if (key.starts_with(kCandidateRecordPrefix)) parts.emplace_back("its candidacies");
+    return false;
+  });
+  return fmt::format("{}", fmt::join(parts, ", "));
+}
+
+}  // namespace
+
+void BreakCall::on_request(ByteView message) {
+  if (v1::BreakLock request; parse_request(message, request)) start(std::move(request), "lock_forced");
+}
+
+void BreakCall::start(v1::BreakLock request, std::string_view event) {
+  request_ = std::move(request);
+  event_ = event;
+  if (check_name(request_.name()) && check(request_.token() > 0, "a token must be positive") &&
+      check(request_.reason().size() <= kNoteBytesMax, "a reason has at most 256 bytes")) {
+    read();
+  }
+}
+
+bool BreakCall::run_step(uint32_t& /*units*/) {
+  if (claim_) {
+    follow_claim(*claim_);
+  } else {
+    find_claim();
+  }
+  return true;
+}
+
+void BreakCall::find_claim() {
+  if (host().feature_level() < kClaimsFeatureLevel) {
+    return fail(native_error(keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
+                             "a break without an overlap needs feature level 10: upgrade all servers and, if the level "
+                             "is held, run `conclave setting feature-level raise`"));
+  }
+  const std::optional<keyspace::KeyValue> key = holder_of(view(), request_.name(), request_.token());
+  const std::optional<keyspace::LeaseInfo> lease = key ? view().lease(key->lease) : std::nullopt;
+  if (!key || !lease) return answer(outcome_.SerializeAsString());
+  claim_ = owned_claim_of(view(), request_.name(), request_.token());
+  if (!claim_) return fail_as_foreign();
+  const v1::LockClaim holder = lock_claim_of(view(), *key);
+  holder_description_ = holder.description();
+  ttl_ = std::min(std::chrono::milliseconds(lease->ttl_ms), kBreakTtlMax);
+  const Duration expiry = ttl_ * 103 / 100;
+  outcome_.set_held(true);
+  outcome_.set_wait_ms(to_milliseconds(expiry));
+  if (is_on_original_lease(*key)) {
+    outcome_.set_wait_ms(to_milliseconds(ttl_ + expiry) + holder.lock_delay_ms());
+    const bool may_name = host().check_caller().require_read_lease(key->lease).allows();
+    outcome_.set_also_ends(describe_other_holdings(host().keyspace(), *claim_, may_name));
+  }
+  follow_claim(*claim_);
+}
+
+void BreakCall::follow_claim(const OwnedClaim& claim) {
+  const std::optional<keyspace::KeyValue> key = view().get(claim.key);
+  if (!key || key->create != claim.create) return answer(outcome_.SerializeAsString());
+  const bool is_delayed = is_in_lock_delay(view(), *key);
+  if (!is_delayed && key->lease != claim.lease) return fail_as_foreign();
+  if (is_delayed || host().now() < next_stage_at_) {
+    if (request_.dry_run()) return answer(outcome_.SerializeAsString());
+    return host().set_timer(host().now() + kBreakPollInterval);
+  }
+  CommandBuilder command;
+  command.if_create_revision(claim.key, claim.create).if_attached_to_lease(claim.key, claim.lease);
+  if (!add_successor(command) || !check_may_end(claim.lease)) return;
+  if (request_.dry_run()) return answer(outcome_.SerializeAsString());
+  if (stage_ == Stage::kStopRenewals) {
+    const ReleaseRequestRecord record{.token = request_.token(), .forced = true, .note = request_.reason()};
+    command.put_record(expire_record_key(claim.key), encode(record), claim.lease);
+  } else if (claim.is_session) {
+    add_release_request(command, claim, false, forced_release_notice(request_.reason(), kNoteBytesMax));
+  }
+  write_command(command.build());
+}
+
+void BreakCall::done() {
+  if (stage_ == Stage::kAsk) {
+    stage_ = Stage::kStopRenewals;
+    next_stage_at_ = host().now() + ttl_;
+  } else {
+    next_stage_at_ = kNever;
+    host().log_forced_action({.event = event_,
+                              .name = request_.name(),
+                              .token = request_.token(),
+                              .reason = request_.reason(),
+                              .description = holder_description_});
+  }
+  begin();
+}
+
+bool BreakCall::check_may_end(LeaseId lease) {
+  if (host().check_caller().require_write_lease(lease).allows()) return true;
+  fail(native_error(keyspace::GrpcCode::kPermissionDenied, reason::kPermissionDenied,
+                    "a break without an overlap needs the permission to end the holder's session"));
+  return false;
+}
+
+void BreakCall::fail_as_foreign() {
+  fail(native_error(keyspace::GrpcCode::kFailedPrecondition, reason::kNameTaken,
+                    "the key with this token is not a claim, but a group's member or data with a lease"));
+}
+
+}  // namespace conclave::coordination
