@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <ranges>
 
-#include "base/assert.h"
 #include "base/mark.h"
 #include "raft/raft.h"
 
@@ -50,7 +49,7 @@ void Raft::handle(const Header& header, const ReadRequest& request) {
 
 void Raft::handle(const Header&, const ReadReply& reply) {
   auto found = std::ranges::find(forwarded_reads_, reply.id, &ForwardedRead::id);
-  ASSERT(found != forwarded_reads_.end());  // guaranteed by MessageChecker
+  if (found == forwarded_reads_.end()) return;  // its header showed that the leader has restarted
   // The earlier reads had arrived before this request was first sent, so its reply confirms them too.
   const auto answered = std::ranges::subrange(reply.ok ? forwarded_reads_.begin() : found, found + 1);
   for (const ForwardedRead& read : answered) {
