@@ -92,7 +92,9 @@ upgrade:
 	@tests/upgrade/upgrade.py --from 207e9a1
 	@tests/upgrade/upgrade.py --from 32a7e8ae
 	@tests/upgrade/upgrade.py --from d2c842d4
+	@tests/upgrade/upgrade.py --from 0d2668bf
 	@tests/upgrade/permits.py
+	@tests/upgrade/claims.py
 	@tests/upgrade/backups.py
 	@tests/upgrade/delays.py
 	@tests/upgrade/moves.py

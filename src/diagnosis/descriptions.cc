@@ -21,8 +21,7 @@ std::string describe_foreign_key(const std::string& name, const v1::LockClaim& o
 std::string advice_on_foreign_key(const v1::LockClaim& owner) {
   return fmt::format(
       "It is a group's member, data, or a claim of another recipe. Give the lock or election a name of its own, or "
-      "keep "
-      "such keys one level deeper. If nothing needs the key: `conclave kv del {}`.",
+      "keep such keys one level deeper. If nothing needs the key: `conclave kv del {}`.",
       quote_final_argument(owner.key()));
 }
 

@@ -67,6 +67,16 @@ class Elect(Shell):
         self.assertGreater(terms(first)[1][0], terms(second)[0][0])
         self.assertEqual(first.stop(), 128 + signal.SIGTERM)
 
+    def test_a_waiting_transfer_lets_the_leader_stop_first(self):
+        stops_slowly = ["sh", "-c", "trap 'sleep 1; exit' TERM; echo leads $CONCLAVE_TOKEN $$; while sleep 0.1; do :; done; sleep 1"]
+        first = self.lead("a", command=stops_slowly)
+        favourite = self.stand_by("b", "--priority", "9")
+        chosen = self.stand_by("c")
+        transfer = self.start("elections", "transfer", "api", "--to", chosen.session, "--wait", "--yes")
+        chosen.wait_for("leads ")
+        self.assertFalse(is_alive(terms(first)[0][1]))
+        self.assertEqual((transfer.wait(), terms(favourite)), (OK, []))
+
     def test_an_outage_ends_the_command_and_restart_outlasts_it(self):
         job = self.lead("a", "--restart", "--ttl", "4s", command=["sh", "-c", "trap '' TERM; " + SERVICE[2]])
         self.cluster.servers[0].kill()

@@ -88,6 +88,25 @@ class Nouns(Shell):
         self.conclave("locks", "break", "backup", "--yes", "--timeout", "3s")
         self.assertEqual(holder.wait(), LOST)
 
+    def test_break_of_an_etcd_holder_waits_until_its_lease_expires(self):
+        lease = int(call(self.cluster.endpoints, "/v3/lease/grant", TTL=3)["ID"])
+        call(self.cluster.endpoints, "/v3/kv/txn", success=[put_operation(f"{name}/{lease:x}", lease=lease) for name in ("backup", "other")])
+        breaker = self.start("locks", "break", "backup", "--reason", "it hangs", "--yes")
+        wait_until("a renewal is refused", lambda: not call(self.cluster.endpoints, "/v3/lease/keepalive", ID=lease)["result"].get("TTL"))
+        self.assertEqual(breaker.wait(), OK)
+        self.assertIn("'other'", breaker.output())
+        self.assertEqual(self.conclave("locks"), "")
+        wait_until("the history gives the reason", lambda: "it hangs" in self.conclave("history", "backup"))
+
+    def test_data_that_blocks_a_lock_is_named_and_not_broken(self):
+        lease = int(call(self.cluster.endpoints, "/v3/lease/grant", TTL=600)["ID"])
+        call(self.cluster.endpoints, "/v3/kv/txn", success=[put_operation("orders/17", "paid", lease)])
+        self.queue_up("orders")
+        self.assertIn("blocked by the key 'orders/17'", self.refusal("locks", "orders", code=OK))
+        for flags in [], ["--now"]:
+            self.assertIn("is not a claim", self.refusal("locks", "break", "orders", "--yes", *flags, code=FALSE))
+        self.assertIn("paid", self.conclave("kv", "get", "orders/17"))
+
     def test_one_of_several_holders(self):
         first, second = self.hold("it's", "--shared"), self.hold("it's", "--shared")
         self.assertIn(r"conclave locks 'it'\''s'", self.refusal("locks", "break", "it's", "--yes", code=USAGE))

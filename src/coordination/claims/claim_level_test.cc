@@ -16,7 +16,7 @@ namespace {
 class HiddenClaims : public SessionsTest {
  protected:
   HiddenClaims() {
-    for (int i = 0; i < 4096; ++i) backend_.put(fmt::format("orders/data{}", i));
+    for (int i = 0; i < 4096; ++i) backend_.put(fmt::format("orders/data/{}", i));
     open(1);
     v1::SessionRequest request = acquire_of(1, 1, "orders");
     request.mutable_acquire()->set_up_to_ms(1000);
@@ -33,7 +33,7 @@ class HiddenClaims : public SessionsTest {
 
 TEST_F(HiddenClaims, WaitUntilTheLevelRises) {
   EXPECT_EQ(leadership_of(backend_.view(), "orders").token(), 0);
-  EXPECT_FALSE(owned_claim_of(backend_.view(), "orders", create_revision_of("orders/data0")));
+  EXPECT_FALSE(owned_claim_of(backend_.view(), "orders", create_revision_of("orders/data/0")));
   raise_level();
   EXPECT_TRUE(run_until_idle().contains("granted"));
 }

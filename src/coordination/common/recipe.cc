@@ -1,6 +1,5 @@
 #include "coordination/common/recipe.h"
 
-
 #include <fmt/compile.h>
 #include <fmt/format.h>
 

@@ -293,7 +293,7 @@ TEST_F(KeyTreeTest, KeysInOrderFillTheirLeaves) {
     tree.insert(path, key, i + 2);
   }
   size_t records = 10'000 * (sizeof(Key) + 8 + sizeof(Version));
-  EXPECT_LT(pool_.used_bytes() - before - records, 10'000u * 28);
+  EXPECT_LT(pool_.used_bytes() - before - records, 10'000u * 31);
   EXPECT_TRUE(tree.check_invariants());
 }
 

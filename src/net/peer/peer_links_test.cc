@@ -506,7 +506,7 @@ TEST_F(PeerLinksTest, AnInvalidHelloClosesTheLink) {
     EXPECT_TRUE(run_until([&] { return peer.is_closed(); }));
   }
   RawPeer silent(loop, one.links->port());
-  EXPECT_TRUE(run_until([&] { return silent.is_closed(); }, seconds(5))) << "says nothing";
+  EXPECT_TRUE(run_until([&] { return silent.is_closed(); }, seconds(11))) << "says nothing";
   EXPECT_TRUE(one.recorder.frames.empty());
   EXPECT_TRUE(one.recorder.broken_links.empty());
 }

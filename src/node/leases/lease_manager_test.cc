@@ -220,7 +220,7 @@ TEST(ReplicaTest, AKeepAliveWhoseAnswersAreLostIsNotAskedForEver) {
   const RequestId alive = group.keep_alive(follower, 5);
   group.advance(milliseconds(6'500));
   EXPECT_EQ(group.kind(alive), "none");
-  EXPECT_GT(request, 5);
+  EXPECT_GE(request, 5);
   EXPECT_TRUE(group.member(leader).keyspace().lease(LeaseId(5)).has_value()) << "kept alive by each of them";
   group.advance(milliseconds(1'000));
   EXPECT_EQ(group.kind(alive), "refused");

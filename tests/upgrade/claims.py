@@ -1,0 +1,66 @@
+#!/usr/bin/python3
+"""An upgrade from version 0.4: a claim that the old servers cannot see is granted only at level 10, and breaks warn until then.
+
+claims.py [--conclave BINARY] [--before BINARY]
+"""
+import json
+import sys
+from contextlib import ExitStack
+from subprocess import DEVNULL, PIPE, Popen
+
+from backups import expect, main
+from upgrade import MixedCluster, build_of
+
+from harness.calls import call
+from harness.codes import NOT_ACQUIRED
+from harness.shell import put_operation
+from harness.wait import wait_until
+
+RELEASE = "0d2668bf"
+
+
+def run(options):
+    old, new = str(options.before or build_of(RELEASE)), options.conclave
+    with MixedCluster("conclave", 3, old) as cluster, ExitStack() as cleanup:
+        first, second, last = cluster.servers
+
+        def level():
+            return int(json.loads(expect(new, first, "settings", "-o", "json"))["feature_level"])
+
+        def claim(name, *command):
+            process = cleanup.enter_context(Popen([old, "lock", name, "--endpoints", first.endpoint, *command],
+                                                  stdin=PIPE, stdout=DEVNULL, stderr=DEVNULL))
+            cleanup.callback(process.kill)
+            return process
+
+        def break_lock(command_line, server, says):
+            holder = claim("backup")
+            wait_until("the lock is held", lambda: "backup" in expect(new, first, "locks"))
+            expect(command_line, server, "locks", "break", "backup", "--yes", says=says)
+            holder.wait(timeout=30)
+
+        wait_until("feature level 9", lambda: level() == 9)
+        for batch in range(40):
+            call(first.endpoint, "/v3/kv/txn", success=[put_operation(f"orders/{batch}-{number}") for number in range(128)])
+        cluster.replace([first, second], new)
+        waiter = claim("orders", "--", "true")
+        for leader in first, last:
+            if cluster.leader() is not leader:
+                expect(new, cluster.leader(), "leader", "transfer", leader.name)
+            for server in second, last:
+                expect(new, server, "lock", "orders", "--try", code=NOT_ACQUIRED)
+                break_lock(new, server, says="may go on working")
+        assert waiter.poll() is None, "a claim was granted that an old server takes for a waiter"
+        print("old and new servers agree on who holds a lock, and a break warns", flush=True)
+
+        cluster.replace([last], new)
+        wait_until("feature level 10", lambda: level() >= 10)
+        assert waiter.wait(timeout=30) == 0
+        expect(new, first, "kv", "get", "orders/0-0")
+        break_lock(new, first, says="its session ends")
+        break_lock(old, first, says="backup")
+        print("at level 10 the waiter gets its lock, and both command lines break one", flush=True)
+
+
+if __name__ == "__main__":
+    sys.exit(main(run, __doc__, RELEASE))
