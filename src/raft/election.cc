@@ -95,6 +95,17 @@ void Raft::on(const ElectionTimeoutSetting& input) {
   }
 }
 
+void Raft::on(const FrameArriving& input) {
+  if (role_ == Role::kLeader) {
+    if (Peer* const peer = peers_.find_peer(input.peer)) peer->frame_arriving_at = context_.now;
+  } else if (input.peer == leader_ && has_live_leader() && frame_patience_.on_bytes(context_.now)) {
+    last_leader_contact_ = context_.now;
+    wait_for_leader();
+    // This acknowledges no entry and no round. It only keeps the leader from stepping down.
+    send(leader_, AppendReply{.ok = false});
+  }
+}
+
 void Raft::on_leader_link_broken(const LinkBroken& input) {
   if (role_ == Role::kLeader || input.peer != leader_ || !leader_.is_set()) return;
   // The leader has probably exited, so campaign soon. If it is alive, its other followers reject the pre-vote.
@@ -133,6 +144,7 @@ void Raft::on_leader_message(const Header& header) {
     // There is a leader now, so catching up for an election is pointless. The fetched entries are kept.
     if (is_catching_up()) stop_fetch();
   }
+  frame_patience_.on_message(context_.now, new_leader);
   last_leader_contact_ = context_.now;
   leader_link_broken_ = false;
   wait_for_leader();

@@ -45,6 +45,7 @@ struct Peer {
   size_t window = 0;
   size_t acks_in_window = 0;           // messages acknowledged since the window last grew
   Instant last_response_at{};          // time of the last response in this term
+  Instant frame_arriving_at{};         // when part of a large frame last came from it
   bool has_responded = false;          // whether the peer has responded in this term
   Instant keeping_up_since = kNever;   // since when it has stored what was committed a moment before
   ReadId round;                        // the newest heartbeat round that the peer acknowledged

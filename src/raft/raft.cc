@@ -168,18 +168,6 @@ void Raft::on(const LinkUp& input) {
   }
 }
 
-void Raft::on(const FrameArriving& input) {
-  if (role_ == Role::kLeader) {
-    Peer* const peer = peers_.find_peer(input.peer);
-    if (peer != nullptr && peer->has_responded) peer->last_response_at = context_.now;
-  } else if (input.peer == leader_ && has_live_leader()) {
-    last_leader_contact_ = context_.now;
-    wait_for_leader();
-    // This acknowledges no entry and no round. It only keeps the leader from stepping down.
-    send(leader_, AppendReply{.ok = false});
-  }
-}
-
 void Raft::on(const HoleFound& input) {
   state_.mark_hole(input.from, input.to);
   if (!state_.log().has_gap()) return;

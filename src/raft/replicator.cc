@@ -47,7 +47,11 @@ void Raft::tick_heartbeat() {
   const bool reached = has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
     if (id == options_.self) return true;
     const Peer* peer = peers_.find_peer(id);
-    return counts_as_voter(*peer, incarnation) && peer->last_response_at + options_.election_timeout > context_.now;
+    // A reply may be queued behind a large frame. But that frame does not prove that the peer hears this server.
+    const Duration longest_frame = 6 * default_election_timeout_;
+    const Instant heard_at =
+        std::clamp(peer->frame_arriving_at, peer->last_response_at, peer->last_response_at + longest_frame);
+    return counts_as_voter(*peer, incarnation) && heard_at + options_.election_timeout > context_.now;
   });
   if (!reached && context_.now >= quorum_due_at_) {
     // A leader that cannot reach a quorum steps down so that clients can find a working leader (dissertation 6.2).
@@ -329,7 +333,8 @@ void Raft::measure_commit_time() {
   const Duration took = std::min(context_.now - timed_since_, kCommitTimeMax * default_election_timeout_);
   if (timed_index_ <= state_.commit()) {
     timed_index_ = LogIndex();
-    commit_time_ -= commit_time_ / 4;
+    // A far quicker commit shows that the slowness has passed.
+    commit_time_ = std::min(commit_time_ * 3 / 4, 16 * took);
   }
   commit_time_ = std::max(commit_time_, took);
 }

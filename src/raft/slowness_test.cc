@@ -129,13 +129,41 @@ TEST_F(SlowRaft, AFrameThatIsStillArrivingKeepsTheLeaderButConfirmsNoRead) {
   cluster.cut(1, 2);
   cluster.cut(1, 3);
   cluster.read(1, 1);
-  for (int i = 0; i < 50; ++i) {
+  for (int i = 0; i < 18; ++i) {
     for (const uint64_t id : {2, 3}) cluster.step(id, FrameArriving{.peer = NodeId(1)});
     run_for(milliseconds(100));
   }
   EXPECT_EQ(cluster.leader(), 1U);
   EXPECT_TRUE(cluster.server(1).reads.empty());
   run_for(milliseconds(1200));
+  EXPECT_NE(cluster.raft(1).role(), Role::kLeader);
+}
+
+TEST_F(SlowRaft, ALeaderWithNarrowLinksIsReplacedUntilAllProveNarrow) {
+  const auto survives_frame_of_four_seconds = [this] {
+    const uint64_t leader = cluster.leader();
+    const Term term = cluster.raft(leader).term();
+    cluster.set_filter([leader](const Message& message) { return message.header.from == NodeId(leader); });
+    for (int i = 0; i < 40; ++i) {
+      for (const uint64_t id : {1, 2, 3}) cluster.step(id, FrameArriving{.peer = NodeId(leader)});
+      run_for(milliseconds(100));
+    }
+    cluster.set_filter([](const Message& /*message*/) { return false; });
+    run_for(seconds(3));
+    return cluster.raft(leader).term() == term;
+  };
+  EXPECT_FALSE(survives_frame_of_four_seconds());
+  EXPECT_TRUE(survives_frame_of_four_seconds());
+  run_for(seconds(301));
+  EXPECT_FALSE(survives_frame_of_four_seconds());
+}
+
+TEST_F(SlowRaft, ALeaderThatNobodyHearsStepsDownAlthoughAFrameIsArriving) {
+  cluster.set_filter([](const Message& /*message*/) { return true; });
+  for (int i = 0; i < 100; ++i) {
+    cluster.step(1, FrameArriving{.peer = NodeId(2)});
+    run_for(milliseconds(100));
+  }
   EXPECT_NE(cluster.raft(1).role(), Role::kLeader);
 }
 
@@ -148,7 +176,7 @@ TEST_F(SlowRaft, ALeaderWhoseDiskHangsAfterAStallOfAllStillHandsOver) {
   ASSERT_EQ(cluster.leader(), 1U);
   cluster.stop_disk(1);
   write(1);
-  run_for(seconds(10));
+  run_for(seconds(2));
   EXPECT_GT(cluster.leader(), 1U);
 }
 
