@@ -135,7 +135,6 @@ Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& c
   if (check.lease_keys() && node::feature_level(keyspace).value_or(0) >= keyspace::kLeaseOwnerCheckFeatureLevel)
     permit->lease_caller_ = check.namespace_id().is_set() ? check.namespace_id() : keyspace::kCallerInDefault;
   if (is_reserved(keyspace, proposal)) return std::unexpected(ErrorId::kReservedKeys);
-  if (displaces_holder(keyspace, proposal.kind, proposal.canonical)) return std::unexpected(ErrorId::kKeyWouldTakeLock);
   if (!accounts_.has_namespaces() && memory_.pressure() == MemoryPressure::kNone &&
       alarms_.admits_any(keyspace, proposal.canonical.size())) {
     return permit;

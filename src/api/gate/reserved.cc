@@ -4,7 +4,6 @@
 
 #include "base/key_layout.h"
 #include "base/mark.h"
-#include "coordination/common/recipe.h"
 #include "keyspace/common/requests.h"
 
 namespace conclave::api {
@@ -35,30 +34,7 @@ bool writes_reserved_keys(const keyspace::Keyspace& keyspace, const keyspace::Pa
   return std::ranges::any_of(program.puts, puts) || std::ranges::any_of(program.deletes, deletes);
 }
 
-bool displaces_holder(const keyspace::Keyspace& keyspace, const keyspace::PutRequest& put) {
-  const keyspace::Version* const old = put.lease == 0 ? nullptr : keyspace.store().live_version(put.key);
-  if (old == nullptr || old->lease() != 0) return false;
-  const std::string prefix = coordination::claim_prefix(coordination::name_of(put.key));
-  if (!coordination::is_direct_child(prefix, put.key)) return false;
-  return std::ranges::any_of(
-      keyspace.store().tree().oldest_leased_children(prefix, 1), [&](const keyspace::Key* owner) {
-        const LeaseId lease(owner->head->lease());
-        return old->create < owner->head->create && is_named_after_lease(owner->bytes(), lease) &&
-               keyspace.session(coordination::session_of(lease)) != nullptr;
-      });
-}
-
 }  // namespace
-
-bool displaces_holder(const keyspace::Keyspace& keyspace, CommandKind kind, ByteView canonical) {
-  if (keyspace.tables().sessions().empty()) return false;
-  if (keyspace::PutRequest put; kind == CommandKind::kPut)
-    return keyspace::parse(canonical, put) == ErrorId::kNone && displaces_holder(keyspace, put);
-  keyspace::ParsedTxn program;
-  return kind == CommandKind::kTxn && keyspace::parse(canonical, program) == ErrorId::kNone &&
-         std::ranges::any_of(program.puts,
-                             [&](const keyspace::PutRequest& put) { return displaces_holder(keyspace, put); });
-}
 
 bool writes_reserved_keys(const keyspace::Keyspace& keyspace, CommandKind kind, ByteView canonical) {
   bool writes = false;

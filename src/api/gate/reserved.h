@@ -21,8 +21,4 @@ namespace conclave::api {
 [[nodiscard]] bool writes_reserved_keys(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind,
                                         ByteView canonical);
 
-// Returns whether the command gives a lease to a key that would then be older than a session's claim beside it. The
-// servers would take that claim for a waiter's, although its client holds the lock.
-[[nodiscard]] bool displaces_holder(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind, ByteView canonical);
-
 }  // namespace conclave::api

@@ -105,6 +105,29 @@ TEST_F(NamesTest, AnOlderKeyCannotDisplaceTheHolderByGettingALease) {
   EXPECT_EQ(owner().key(), "a/1");
 }
 
+TEST_F(NamesTest, NorCanItGetBetweenTheHoldersOfASharedLock) {
+  send(1, "acquire { names: 'a' at_once: 3 lock_delay_ms: 30000 }");
+  cluster.put("a/config", "");
+  send(2, "acquire { names: 'a' at_once: 3 }");
+  const auto put_if_version_is = [this](int version) {
+    const auto txn = parse<etcdserverpb::TxnRequest>(fmt::format(
+        "compare {{ key: 'a/config' version: {} }} success {{ request_put {{ key: 'a/config' lease: 3 }} }}", version));
+    return cluster.call("/etcdserverpb.KV/Txn", txn)->outcome();
+  };
+  EXPECT_EQ(put_if_version_is(0), "OK") << "a put that does not run displaces nobody";
+  EXPECT_TRUE(put_if_version_is(1).contains("NAME_TAKEN"));
+  cluster.advance(7s);
+  ASSERT_TRUE(owner().is_delayed());
+  EXPECT_TRUE(put_if_version_is(1).contains("NAME_TAKEN"));
+}
+
+TEST_F(NamesTest, AKeyThatEtcdsRecipeWaitsForIsNamed) {
+  cluster.grant(60, 0xabc);
+  cluster.put("a/config", "");
+  cluster.put("a/abc", "", 0xabc);
+  EXPECT_TRUE(owner().note().contains("'a/config'"));
+}
+
 TEST_F(NamesTest, ABreakOfADeafHolderWaitsForItsExpiryAndItsLockDelay) {
   send(1, "acquire { names: 'a' lock_delay_ms: 3000 }");
   send(1, "acquire { names: 'b' }");

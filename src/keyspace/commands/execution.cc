@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "keyspace/commands/claim_order.h"
 #include "keyspace/commands/validate.h"
 #include "keyspace/common/wire.h"
 #include "keyspace/tables/clearance.h"
@@ -378,6 +379,7 @@ ErrorId Execution::check_operation(const Operation& operation) const {
 
 ErrorId Execution::check_put(const PutRequest& put) const {
   if (put.lease != 0 && tables_.lease(LeaseId(put.lease)) == nullptr) return ErrorId::kLeaseNotFound;
+  if (jumps_line_of_claims(store_, tables_, put)) return ErrorId::kKeyWouldTakeLock;
   const bool needs_key = put.ignore_value || put.ignore_lease;
   return needs_key && store_.live_version(put.key) == nullptr ? ErrorId::kKeyNotFound : ErrorId::kNone;
 }

@@ -1,0 +1,15 @@
+// Keeps a user's key from getting ahead of a lock's holder.
+#pragma once
+
+#include "keyspace/common/requests.h"
+#include "keyspace/store/store.h"
+#include "keyspace/tables/tables.h"
+
+namespace conclave::keyspace {
+
+// Returns whether the put gives a lease to an existing key, which would then stand in a line that a session heads, and
+// not at its end. A holder behind it would pass for a waiter, whose claim may be deleted. Below feature level 10 the
+// answer is always no.
+[[nodiscard]] bool jumps_line_of_claims(const Store& store, const Tables& tables, const PutRequest& put);
+
+}  // namespace conclave::keyspace
