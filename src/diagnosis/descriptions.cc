@@ -15,12 +15,15 @@ bool is_foreign(const v1::LockClaim& claim) {
 }
 
 std::string describe_foreign_key(const std::string& name, const v1::LockClaim& owner) {
-  return fmt::format("'{}' is blocked by the key '{}', which has a lease but is not a claim", name, owner.key());
+  return fmt::format("'{}' is blocked by the key '{}', which is not a claim", name, owner.key());
 }
 
 std::string advice_on_foreign_key(const v1::LockClaim& owner) {
+  if (owner.lease() == 0)
+    return "Release 0.4 finds no claim behind 4,096 older keys. Upgrade the servers, or use another name.";
   return fmt::format(
-      "It is a group's member, data, or a claim of another recipe. Give the lock or election a name of its own, or "
+      "It has a lease, and is a group's member, data, or a claim of another recipe. Give the lock or election a name "
+      "of its own, or "
       "keep such keys one level deeper. If nothing needs the key: `conclave kv del {}`.",
       quote_final_argument(owner.key()));
 }

@@ -136,8 +136,9 @@ Problems lock_problems(const std::vector<ContendedLock>& locks, int64_t long_wai
     if (is_deadlocked[i] || lock.longest_wait_ms < long_wait_ms) continue;
     problems.push_back(make_problem(
         {.kind = "lock", .name = lock.name}, kWarning, "long_wait",
-        fmt::format("a client has waited {} for the lock '{}', which is held by {}",
-                    format_short_duration(lock.longest_wait_ms), lock.name, describe_claim_client(lock.owner)),
+        fmt::format("a client has waited {} for the lock '{}', which is held by {}{}",
+                    format_short_duration(lock.longest_wait_ms), lock.name, describe_claim_client(lock.owner),
+                    lock.owner.note().empty() ? "" : fmt::format(" ({})", lock.owner.note())),
         fmt::format("If it is not a standby, and the holder hangs: {}.", break_command(lock))));
   }
   return problems;

@@ -193,9 +193,16 @@ Outcome<Listing> query_election(Endpoints& cluster, const std::string& name) {
   } else {
     listing.values->push_back(election.leader().value());
   }
-  if (election.leader_description().empty() && election.waiting() + election.claims_waiting() > 0) {
+  if (election.claims_waiting() > 0 || election.leader_description().empty()) {
     const Outcome<v1::LockDescription> line = describe_lock(cluster, name);
-    if (line && diagnosis::is_foreign(line->owner())) listing.notice = foreign_key_notice(*line);
+    if (line && diagnosis::is_foreign(line->owner())) {
+      if (election.waiting() + election.claims_waiting() > 0) listing.notice = foreign_key_notice(*line);
+    } else if (line && listing.is_missing_or_free && !line->owner().note().empty()) {
+      listing.notice += ": " + line->owner().note();
+    } else if (line && !line->waiters().empty() && listing.notice.empty()) {
+      listing.notice = fmt::format("next in line is {:x}, {}", line->waiters(0).lease(),
+                                   diagnosis::describe_claim_client(line->waiters(0)));
+    }
   }
   listing.sections.push_back(std::move(candidates));
   return listing;

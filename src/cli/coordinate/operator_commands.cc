@@ -24,6 +24,9 @@ namespace {
 
 constexpr size_t kReasonBytesMax = 256;
 
+constexpr std::string_view kEtcdHolderWarning =
+    "warning: a client of etcd stops only if it watches its lease, which `etcdctl lock` does not";
+
 struct Arguments {
   std::optional<std::string> name;
   std::string reason;
@@ -113,7 +116,9 @@ Outcome<std::optional<bool>> break_patiently(Endpoints& cluster, const Arguments
                              request.name(), arguments.skips_confirmation ? ". " + cost : ""));
   request.set_dry_run(false);
   // A new leader of the cluster gives the session its full TTL again.
-  ASSIGN_OR_RETURN(const auto outcome, cluster.write(method, request, 2 * std::chrono::milliseconds(plan.wait_ms())));
+  const Duration timeout = cluster.timeout() + 2 * std::chrono::milliseconds(plan.wait_ms());
+  // The token makes a repeat safe.
+  ASSIGN_OR_RETURN(const auto outcome, cluster.ask(method, request, RetryPolicy::kIdempotent, timeout));
   return outcome.held();
 }
 
@@ -155,6 +160,7 @@ Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
   ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
   std::optional<bool> held;
   if (!arguments.skips_grace_period) {
+    if (!holder.is_session() && !holder.is_delayed()) print_progress(kEtcdHolderWarning);
     v1::BreakLock request;
     request.set_token(holder.token());
     const std::string question =

@@ -7,6 +7,7 @@
 
 #include "coordination/claims/holders.h"
 #include "coordination/claims/owned_claim.h"
+#include "coordination/inspection/listing.h"
 #include "coordination/testing/sessions_fixture.h"
 #include "keyspace/tables/feature_record.h"
 
@@ -34,6 +35,7 @@ class HiddenClaims : public SessionsTest {
 TEST_F(HiddenClaims, WaitUntilTheLevelRises) {
   EXPECT_EQ(leadership_of(backend_.view(), "orders").token(), 0);
   EXPECT_FALSE(owned_claim_of(backend_.view(), "orders", create_revision_of("orders/data/0")));
+  EXPECT_TRUE(ClaimScan("orders").lock(backend_.view()).owner().note().contains("until feature level 10"));
   raise_level();
   EXPECT_TRUE(run_until_idle().contains("granted"));
 }

@@ -2,6 +2,9 @@
 
 #include <algorithm>
 
+#include <fmt/format.h>
+
+#include "coordination/claims/claim_level.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/retired_sessions.h"
 
@@ -22,6 +25,20 @@ void insert_bounded(Ordered& all, size_t count) {
 bool has_room_for_claim(v1::SessionDescription& session) {
   session.set_more_claims(static_cast<size_t>(session.claims_size()) == kListedClaimsMax);
   return !session.more_claims();
+}
+
+// The oldest claim may only seem to hold the lock. Its note then says why.
+v1::LockClaim describe_owner(const View& view, ByteView name, const KeyValue& key) {
+  v1::LockClaim owner = lock_claim_of(view, key);
+  if (key_that_hides_claims(view, name)) {
+    owner.set_note("not granted until feature level 10, because 4,096 older keys lie below the name");
+  } else if (!owner.is_session() && is_on_original_lease(key)) {
+    const std::string prefix = claim_prefix(name);
+    const KeyValue oldest = view.oldest_keys(KeyRange::of(prefix, claim_prefix_end(prefix)), 1).front();
+    if (oldest.create < key.create && oldest.key.size() <= kNameBytesMax && is_utf8(oldest.key))
+      owner.set_note(fmt::format("on etcd's recipe, it still waits for the older key '{}'", oldest.key));
+  }
+  return owner;
 }
 
 }  // namespace
@@ -59,7 +76,7 @@ v1::LockDescription ClaimScan::lock(const View& view) const {
   out.set_name(name_);
   out.set_revision(view.revision().value());
   const std::optional<KeyValue> owner = oldest_direct_claim(view, prefix_);
-  if (owner) *out.mutable_owner() = lock_claim_of(view, *owner);
+  if (owner) *out.mutable_owner() = describe_owner(view, name_, *owner);
   if (shared_queue_ != nullptr) {
     describe_shared(view, out);
     return out;
