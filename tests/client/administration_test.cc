@@ -493,8 +493,8 @@ TEST_F(AdministrationOnAServerTest, ATermIsNotTransferredPastOthersInLine) {
   EXPECT_EQ(term->resign(), HeldEnd::kReleased);
   const auto leader = client.leader(name);
   ASSERT_TRUE(leader);
-  EXPECT_EQ(leader->token, foreign) << "who was first in line";
-  EXPECT_EQ(leader->value, "foreign");
+  EXPECT_EQ(leader->token, 0) << "the first in line is on a session's lease, and so counts as a group's member";
+  EXPECT_EQ(described(name).owner.value().token, foreign);
   EXPECT_TRUE(waited->is_waiting());
   EXPECT_EQ(client.kv().erase(name + "/abc"), true);
   EXPECT_TRUE(waited->is_granted());

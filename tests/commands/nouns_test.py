@@ -90,7 +90,8 @@ class Nouns(Shell):
 
     def test_break_of_an_etcd_holder_waits_until_its_lease_expires(self):
         lease = int(call(self.cluster.endpoints, "/v3/lease/grant", TTL=3)["ID"])
-        call(self.cluster.endpoints, "/v3/kv/txn", success=[put_operation(f"{name}/{lease:x}", lease=lease) for name in ("backup", "other")])
+        claims = [put_operation(f"{name}/{lease:x}", lease=lease) for name in ("backup", "other")]
+        call(self.cluster.endpoints, "/v3/kv/txn", success=claims)
         breaker = self.start("locks", "break", "backup", "--reason", "it hangs", "--yes")
         wait_until("a renewal is refused", lambda: not call(self.cluster.endpoints, "/v3/lease/keepalive", ID=lease)["result"].get("TTL"))
         self.assertEqual(breaker.wait(), OK)

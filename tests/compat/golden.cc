@@ -17,7 +17,7 @@ namespace fs = std::filesystem;
 const fs::path kDirectory = "golden/1";
 
 fs::path path_of(std::string_view name) {
-  const bool has_level = name.size() > 1 && name[0] >= '2' && name[0] <= '9' && name[1] == '/';
+  const bool has_level = name.contains('/') && name.find_first_not_of("0123456789") == name.find('/');
   return has_level ? fs::path("golden") / name : kDirectory / name;
 }
 
