@@ -121,6 +121,16 @@ TEST_F(NamesTest, NorCanItGetBetweenTheHoldersOfASharedLock) {
   EXPECT_TRUE(put_if_version_is(1).contains("NAME_TAKEN"));
 }
 
+TEST_F(NamesTest, ALeaderWhoseKeyLostItsLeaseCannotReturnByProclaiming) {
+  for (const int session : {1, 2}) send(session, "campaign { name: 'a' }");
+  const std::string first_term = claim();
+  cluster.put("a/1", "edited");
+  cluster.advance(100ms);
+  ASSERT_EQ(leader(), 2);
+  EXPECT_EQ(send(1, "proclaim { " + first_term + "}"), "NOT_OWNER");
+  EXPECT_EQ(leader(), 2);
+}
+
 TEST_F(NamesTest, AKeyThatEtcdsRecipeWaitsForIsNamed) {
   cluster.grant(60, 0xabc);
   cluster.put("a/config", "");

@@ -72,7 +72,9 @@ Plan ProclaimOperation::plan(const OperationContext& context) {
   const LeaseId lease = lease_of(context.session);
   const std::string key = claim_key(context.names.front(), lease);
   CommandBuilder command;
-  command.if_create_revision(key, Revision(proclaim.token())).put(key, proclaim.value(), lease);
+  // A claim that has lost its lease has left the line. Giving the lease back would put it ahead of its successor.
+  command.if_create_revision(key, Revision(proclaim.token())).if_attached_to_lease(key, lease);
+  command.put(key, proclaim.value(), lease);
   return command;
 }
 
