@@ -164,6 +164,8 @@ void Raft::handle(const Header& header, const VoteRequest& request) {
   }
   // In a transfer, the previous leader gave up its lease and requested this election (dissertation 3.10, 6.4.1).
   const bool is_transfer = request.transfer && request.campaign_term == vote_.term.next();
+  // A hand-over may bring back the very leader whose links proved narrow.
+  if (is_transfer) frame_patience_ = {};
   if (has_live_leader() && !is_transfer && request.campaign_term > vote_.term) {
     // A server in contact with its leader ignores candidates of later terms (dissertation 4.2.3).
     refuse_with(VoteRefusal::kLeaderAlive);

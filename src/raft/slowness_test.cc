@@ -155,6 +155,11 @@ TEST_F(SlowRaft, ALeaderWithNarrowLinksIsReplacedUntilAllProveNarrow) {
   EXPECT_FALSE(survives_frame_of_four_seconds());
   EXPECT_TRUE(survives_frame_of_four_seconds());
   run_for(seconds(301));
+  const NodeId narrow(cluster.leader());
+  EXPECT_FALSE(survives_frame_of_four_seconds());
+  cluster.step(cluster.leader(), Transfer{.to = narrow});
+  run_for(seconds(1));
+  ASSERT_EQ(cluster.leader(), narrow.value());
   EXPECT_FALSE(survives_frame_of_four_seconds());
 }
 
