@@ -76,7 +76,7 @@ std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& v
     if (!blockers.empty()) spare_guards = spare_guards + kGuardsPerClaim - blockers.size();
     for (const auto& [create, elder] : blockers) command.if_create_revision(elder, create);
     if (!blockers.empty()) continue;
-    command.if_create_revision(key, own->create).if_attached_to_lease(key, lease);
+    command.if_attached_to_lease(key, lease);
     owned[delay_ms].push_back(key);
   }
   if (owned.empty()) return std::nullopt;
