@@ -73,8 +73,9 @@ clusterTest('behind a proxy that changes the Host header, the page names that ca
 test('the list of changing calls is complete', () => {
   const folder = new URL('../../src/console/', import.meta.url);
   const code = readdirSync(folder).filter((name) => name.endsWith('.js')).map((name) => readFileSync(new URL(name, folder))).join('');
-  const paths = [...code.matchAll(/\bcall\('([^']+)'/g)].map(([, path]) => path);
-  assert.deepEqual(paths.filter((path) => !['/v3/auth/authenticate', '/v1/queue/task'].includes(path)).sort(), CHANGING_CALLS);
+  const uses = [...code.matchAll(/\bcall\('([^']+)'|\? '(\/v\d[^']+)' : '(\/v\d[^']+)'/g)];
+  const paths = uses.flatMap((use) => use.slice(1)).filter((path) => path && !['/v3/auth/authenticate', '/v1/queue/task'].includes(path));
+  assert.deepEqual(new Set(paths), new Set(CHANGING_CALLS));
 });
 
 clusterTest('the browser enforces the security policy', [], async (cluster) => {
