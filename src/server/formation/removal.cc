@@ -15,6 +15,8 @@ bool RemovalVerdict::is_removed(Instant now, NodeId self, NodeId leader, const M
     leader_ = leader;
     leader_heard_at_ = now;
   }
+  // Removed servers still talk to each other, which must not pass for a leader's call.
+  if (!leader.is_set() && !membership.contains(leader_)) leader_ = NodeId();
   was_member_ = was_member_ || membership.contains(self);
   std::erase_if(refusals_, [now](const auto& refusal) { return now - refusal.second.at > kRemovalWindow; });
   if (now - leader_heard_at_ < kRemovalWindow) return false;

@@ -48,6 +48,15 @@ TEST_F(RemovalTest, OneVoterConfirmsTheLogIfNoneAccepts) {
   EXPECT_TRUE(stops_within_a_minute({1}, Refuser::kMemberWithLeader));
 }
 
+TEST_F(RemovalTest, AFormerLeaderThatWasRemovedKeepsNobodyRunning) {
+  EXPECT_FALSE(verdict_.is_removed(now_, NodeId(3), NodeId(2), members_));
+  members_ = Membership::of_voters(std::vector{NodeId(1)});
+  EXPECT_FALSE(stops_within_a_minute({}, Refuser::kMemberWithLeader));
+  verdict_.on_frame(now_, NodeId(2));
+  verdict_.on_refused_as_unknown(now_, NodeId(1), Refuser::kMemberWithLeader);
+  EXPECT_TRUE(verdict_.is_removed(now_, NodeId(3), NodeId(), members_));
+}
+
 TEST_F(RemovalTest, ALaggingVoterDoesNotStopAServerThatHasNotReachedItsAddition) {
   members_.remove(NodeId(3));
   EXPECT_FALSE(stops_within_a_minute({1}, Refuser::kMemberWithLeader));
