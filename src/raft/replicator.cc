@@ -278,8 +278,21 @@ void Raft::broadcast_heartbeat() {
       continue;
     }
     send_appends(peer);
+    if (context_.output->messages.size() != before) continue;
+    if (peer.mode == Peer::ReplicationMode::kProbe && !peer.has_responded &&
+        peer.last_sent_commit_index < state_.commit()) {
+      // A peer that cannot store the term does not answer, but still serves watches. It gets what the probe has room
+      // for.
+      const LogIndex next = peer.next;
+      const LogIndex last = next.prev() + log_.count_entries_within_limits(next, options_.entries_per_message_max,
+                                                                           options_.bytes_per_message_max);
+      peer.next = peer.probe_last.next();
+      send_append(peer, last - peer.probe_last);
+      peer.next = next;
+      peer.probe_last = last;
+    }
     // A probe is repeated without its entries, so that the reply need not wait for a disk.
-    if (context_.output->messages.size() == before) send_append(peer, 0);
+    send_append(peer, 0);
   }
 }
 
