@@ -346,6 +346,7 @@ void FormationProcess::step(const raft::Input& input) {
   for (raft::OutgoingMessage& outgoing : output.messages) {
     if (auto* chunk = std::get_if<raft::SnapshotChunk>(&outgoing.message.body)) {
       chunk->total = snapshot.size();
+      chunk->offset = std::min(chunk->offset, chunk->total);
       chunk->bytes = ByteView(snapshot).substr(chunk->offset);
     }
     std::string frame(1, kRaftFrame);
