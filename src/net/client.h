@@ -28,6 +28,7 @@ inline constexpr size_t kResponseBytesMax = size_t{512} << 20;
 struct ClientCallEvents {
   std::function<void(ByteView message)> on_message;
   std::function<void(const GrpcStatus& status)> on_finished;  // called once, as the last event
+  Duration heartbeat{};  // Unless this is zero, a watch is asked for an empty message this often.
 };
 
 class ClientCall {

@@ -9,6 +9,7 @@
 #include "api/call/call.h"
 #include "api/call/fail_fast.h"
 #include "api/call/stream_call.h"
+#include "api/call/watch_heartbeat.h"
 #include "api/gate/check_keys.h"
 #include "base/mark.h"
 #include "etcd/rpc.pb.h"
@@ -70,7 +71,8 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
       : StreamCall(context, wire, method),
         stream_(context.keyspace().watch_hub()),
         progress_timer_(*this),
-        slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {
+        slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }),
+        heartbeat_(context, wire, [this] { send_heartbeat(); }) {
     context.streams().add(stream_.value(), *this);
     context.keyspace_listeners().add(*this);
     if (asks_to_fail_fast(wire)) end_when_cut_off();
@@ -130,6 +132,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     context().jobs().stop(*this);
     context().keyspace_listeners().remove(*this);
     context().timers().stop(progress_timer_);
+    heartbeat_.stop();
     slow_reader_timeout_.stop();
     context().requests().forget(std::exchange(catch_up_request_id_, 0));
     stream_.reset();
@@ -155,6 +158,13 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     std::string message;
     ErrorId denial = ErrorId::kNone;
   };
+
+  // Without reports of progress, a watch of quiet keys would fall behind the compaction and could not resume.
+  void send_heartbeat() {
+    stream_->request_progress();
+    context().streams().wake(*this);
+    send_message({});
+  }
 
   void count_watches() { set_watch_count(stream_->watchers(), stream_->key_bytes() + queued_request_bytes_); }
 
@@ -287,6 +297,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
       history_until_ = revision;
       is_in_history_ = true;
     }
+    heartbeat_.begin();
     const Duration interval = context().options().watch_progress_interval;
     if (create.progress_notify && interval > Duration::zero() && !std::exchange(progress_timer_.is_running, true)) {
       context().timers().set(progress_timer_, context().now() + interval);
@@ -296,6 +307,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
   std::optional<keyspace::WatchStream> stream_;  // destroyed as soon as the call ends
   ProgressTimer progress_timer_;
   SlowReaderTimeout slow_reader_timeout_;
+  WatchHeartbeat heartbeat_;
   node::RequestId catch_up_request_id_ = 0;
   std::deque<Request> queued_requests_;
   size_t queued_request_bytes_ = 0;

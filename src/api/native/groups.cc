@@ -9,6 +9,7 @@
 #include "api/call/context.h"
 #include "api/call/sliced_call.h"
 #include "api/call/stream_call.h"
+#include "api/call/watch_heartbeat.h"
 #include "api/common/limits.h"
 #include "api/native/group_feed.h"
 #include "base/assert.h"
@@ -166,7 +167,8 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   WatchGroupCall(Context& context, GroupFeeds& feeds, net::ServerCall& wire, const Method& method)
       : StreamCall(context, wire, method),
         feeds_(feeds),
-        slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {
+        slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }),
+        heartbeat_(context, wire, [this] { send_message({}); }) {
     end_when_cut_off();
   }
 
@@ -197,6 +199,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   }
   void on_ready(node::RequestId) override {
     read_request_id_ = 0;
+    heartbeat_.begin();
     join();
   }
   void on_refused(node::RequestId, ErrorId error) override {
@@ -294,6 +297,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     context().requests().forget(std::exchange(read_request_id_, 0));
     context().jobs().stop(*this);
     slow_reader_timeout_.stop();
+    heartbeat_.stop();
     leave();
     end_history();
     member_reader_.reset();
@@ -402,6 +406,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   std::optional<GroupChanges> changes_;
   size_t history_bytes_ = 0;  // the amount of history replayed so far
   SlowReaderTimeout slow_reader_timeout_;
+  WatchHeartbeat heartbeat_;
 };
 
 }  // namespace

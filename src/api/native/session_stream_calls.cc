@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "api/call/stream_call.h"
+#include "api/call/watch_heartbeat.h"
 #include "base/mark.h"
 
 namespace conclave::api {
@@ -262,7 +263,7 @@ class SessionEventsCall final : public SessionSubscriptionCall {
 class ObserveElectionCall final : public SessionSubscriptionCall {
  public:
   ObserveElectionCall(Context& context, SessionsHost& host, net::ServerCall& wire, const Method& method)
-      : SessionSubscriptionCall(context, host, wire, method) {
+      : SessionSubscriptionCall(context, host, wire, method), heartbeat_(context, wire, [this] { push({}); }) {
     end_when_cut_off();
   }
 
@@ -271,8 +272,17 @@ class ObserveElectionCall final : public SessionSubscriptionCall {
     return request.mutable_observe()->ParseFromArray(message.data(), static_cast<int>(message.size()));
   }
   void handle_response(const v1::SessionResponse& response) override {
-    if (response.has_leadership()) push(response.leadership().SerializeAsString());
+    if (!response.has_leadership()) return;
+    heartbeat_.begin();
+    push(response.leadership().SerializeAsString());
   }
+  void on_closed() override {
+    heartbeat_.stop();
+    SessionSubscriptionCall::on_closed();
+  }
+
+ private:
+  WatchHeartbeat heartbeat_;
 };
 
 }  // namespace

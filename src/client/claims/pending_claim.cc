@@ -106,7 +106,8 @@ void acquire(const SessionHandle& handle, std::vector<std::string> names, bool t
                                 .lock_delay = clamp_timeout(options.lock_delay),
                                 .note = std::move(options.note),
                                 .while_holding = options.while_holding,
-                                .at_once = options.at_once});
+                                .at_once = options.at_once,
+                                .answer_timeout = io.request_timeout()});
     });
   });
 }

@@ -395,7 +395,8 @@ OperationId SessionCore::acquire(Instant now, AcquireOptions options) {
   acquire.set_while_holding(options.while_holding);
   Instant deadline = options.try_once ? impl_->request_deadline(now) : kNever;
   if (options.timeout > Duration()) deadline = now + options.timeout;
-  return impl_->operations_.claim(now, std::move(request), std::move(options.names), deadline);
+  return impl_->operations_.claim(now, std::move(request), std::move(options.names), deadline,
+                                  now + options.answer_timeout);
 }
 OperationId SessionCore::campaign(Instant now, std::string name, std::string value, int32_t priority) {
   v1::SessionRequest request;

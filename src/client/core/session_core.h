@@ -67,6 +67,8 @@ struct AcquireOptions {
   std::string note;
   bool while_holding = false;
   uint32_t at_once = 1;  // how many sessions may hold the lock together (lock.proto)
+  // How long the cluster has to say whether the lock is free, even if `timeout` is shorter.
+  Duration answer_timeout{};
 };
 
 // Returns the claim name of a group membership. It contains a zero byte, so it cannot clash with a lock's name.

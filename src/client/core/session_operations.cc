@@ -98,6 +98,7 @@ OperationId SessionOperations::add(Instant now, Operation operation) {
                        "this session already holds or waits for the lock");
       return id;
     }
+    if (std::ranges::any_of(added.names, is_in_use)) added.deadline = added.wait_until;
     added.stage = Stage::kBlocked;
     blocked_operations_.push_back(id);
     return id;
@@ -116,8 +117,12 @@ OperationId SessionOperations::submit(Instant now, v1::SessionRequest request, s
 }
 
 OperationId SessionOperations::claim(Instant now, v1::SessionRequest request, std::vector<std::string> names,
-                                     Instant deadline) {
-  return add(now, {.request = std::move(request), .names = std::move(names), .claims = true, .deadline = deadline});
+                                     Instant deadline, Instant answer_by) {
+  return add(now, {.request = std::move(request),
+                   .names = std::move(names),
+                   .claims = true,
+                   .deadline = std::max(deadline, answer_by),
+                   .wait_until = deadline});
 }
 
 OperationId SessionOperations::serve(Instant now, v1::Serve serve) {
@@ -499,6 +504,7 @@ void SessionOperations::on_claimed(Instant now, uint64_t sequence, const v1::Cla
   operation.refusal_reason.clear();
   unanswered_sequences_.erase(sequence);
   operation.stage = Stage::kQueuedAtServer;
+  operation.deadline = operation.wait_until;
   bool lost = false;
   for (const v1::ClaimState& state : claimed.claims()) {
     if (state.granted()) operation.granted[state.name()] = state.token();

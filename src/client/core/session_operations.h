@@ -32,8 +32,10 @@ class SessionOperations {
   // and is never sent again.
   OperationId submit(Instant now, v1::SessionRequest request, std::vector<std::string> names = {},
                      Instant deadline = kNever);
-  // Starts an acquire or a campaign, which is cancelled at `deadline`.
-  OperationId claim(Instant now, v1::SessionRequest request, std::vector<std::string> names, Instant deadline);
+  // Starts an acquire or a campaign, which is cancelled at `deadline`. Until it is known to wait for somebody else, it
+  // lasts at least until `answer_by`.
+  OperationId claim(Instant now, v1::SessionRequest request, std::vector<std::string> names, Instant deadline,
+                    Instant answer_by = Instant::min());
   OperationId join(Instant now, v1::SessionRequest request, const std::string& name);
   OperationId serve(Instant now, v1::Serve serve);
   void cancel(Instant now, OperationId id);
@@ -81,6 +83,7 @@ class SessionOperations {
     bool claims = false;  // true for an acquire, campaign or join
     Instant started_at{};
     Instant deadline = kNever;
+    Instant wait_until = kNever;  // the deadline of a claim once it waits for somebody else
     Instant retry_at = Instant::min();
     uint64_t refusal_number = 0;  // with `retry_at`, its key in refused_
     // Why a server refused the last attempt, until one is accepted.

@@ -127,6 +127,8 @@ class KeyWatch::State final : public WatchStream {
     send(request.SerializeAsString());
   }
 
+  bool needs_heartbeats() const override { return false; }
+
   std::string first_request() override {
     silent_intervals_ = 0;
     ranges::WatchRequest request;

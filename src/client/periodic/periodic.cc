@@ -2,6 +2,7 @@
 #include "conclave/periodic.h"
 
 #include <algorithm>
+#include <array>
 #include <condition_variable>
 #include <mutex>
 #include <utility>
@@ -12,6 +13,7 @@
 #include "client/core/limits.h"
 #include "client/core/refusals.h"
 #include "client/periodic/period_record.h"
+#include "client/session/io.h"
 #include "client/session_description.h"
 #include "conclave/client.h"
 
@@ -44,11 +46,19 @@ std::string default_schedule_name(std::chrono::milliseconds period, const std::s
   return fmt::format("every-{:08x}", hash);
 }
 
+// These are the codes of a proxy's error pages. Conclave's own refusals of what this file asks have reasons.
+bool is_from_proxy(const Error& error) {
+  return std::ranges::any_of(std::array{net::grpc_code::kUnknown, net::grpc_code::kPermissionDenied,
+                                        net::grpc_code::kUnimplemented, net::grpc_code::kUnauthenticated},
+                             [&error](uint32_t code) { return error.reason == net::reason_of_code(code); });
+}
+
 // Writing the record again does no harm, so this goes on for as long as the lock may be held.
 std::expected<void, Error> write_while_held(Client& client, const PeriodRecord& record, const Hold& hold) {
   while (true) {
     auto written = record.write(client.kv(), hold);
-    if (written || written.error().kind == ErrorKind::kLost || is_permanent(written.error()) || !hold.is_held())
+    if (written || written.error().kind == ErrorKind::kLost ||
+        (is_permanent(written.error()) && !is_from_proxy(written.error())) || !hold.is_held())
       return written;
     sleep_until(wall_clock_now() + kPeriodRetryDelay, hold.stop_token());
   }
@@ -124,7 +134,9 @@ std::expected<void, Error> Client::every(std::chrono::milliseconds period, const
     const Error& error = enqueued.error();
     if (error.kind == ErrorKind::kCancelled) break;
     // A record from the future passes, or an operator deletes it.
-    if (is_permanent(error) && error.reason != reason::kFutureRecord) return enqueued;
+    const bool passes =
+        error.reason == reason::kFutureRecord || (is_from_proxy(error) && io_->calls().servers().has_worked());
+    if (is_permanent(error) && !passes) return enqueued;
     if (options.on_error) options.on_error(error);
     sleep_until(wall_clock_now() + std::min(period, kClockCheckInterval), options.stop);
   }

@@ -1,5 +1,6 @@
 #include "client/session/watch_stream.h"
 
+#include <algorithm>
 #include <utility>
 #include "client/core/limits.h"
 
@@ -9,6 +10,12 @@ namespace {
 // The delay before reopening a broken watch. It limits load during an election, and is too short for users to notice.
 constexpr Duration kReopenDelay = std::chrono::milliseconds(50);
 constexpr size_t kWaitingBytesMax = size_t{32} << 20;
+// However short the timeout of calls is, several heartbeats must fit into the time for which a server may be silent.
+constexpr Duration kWatchSilenceMin = std::chrono::seconds(1);
+
+Duration silence_max_of(const Io& io) {
+  return std::max<Duration>(io.request_timeout(), kWatchSilenceMin);
+}
 
 }  // namespace
 
@@ -32,6 +39,7 @@ void WatchStream::end() {
 void WatchStream::shut_down() {
   is_over_ = true;
   io_->loop().cancel(std::exchange(reopen_timer_, 0));
+  io_->loop().cancel(std::exchange(silence_timer_, 0));
   call_.reset();
 }
 
@@ -97,11 +105,27 @@ void WatchStream::open_stream_in(const std::optional<ClusterName>& cluster) {
   net::Channel& channel = io_->calls().channel(endpoint_index_);
   io_->calls().history_check().within(history_, endpoint_index_, channel, [&] {
     call_ = channel.open(path_, {.on_message = [this](ByteView message) { on_message(message); },
-                                 .on_finished = [this](const net::GrpcStatus& status) { on_finished(status); }});
+                                 .on_finished = [this](const net::GrpcStatus& status) { on_finished(status); },
+                                 .heartbeat = needs_heartbeats() ? silence_max_of(*io_) / 3 : Duration::zero()});
   });
   // A watch from a given view may hear nothing for long, and must still notice another cluster.
   history_.has_begun = true;
   call_->send(first_request());
+  heard_at_ = io_->loop().now();
+  if (needs_heartbeats()) leave_when_silent();
+}
+
+// The channel's pings are not enough, because a proxy answers them itself. The silence does not count against the
+// server, which may be too old for heartbeats.
+void WatchStream::leave_when_silent() {
+  io_->loop().cancel(std::exchange(silence_timer_, 0));
+  if (!is_streaming()) return;
+  const Instant leave_at = std::max(heard_at_, advanced_at()) + silence_max_of(*io_);
+  if (io_->loop().now() >= leave_at) return schedule_reopen();
+  silence_timer_ = io_->loop().call_at(leave_at, [this] {
+    silence_timer_ = 0;
+    leave_when_silent();
+  });
 }
 
 // A stream cannot be destroyed within its own callback, so even a watch that is over needs this timer.
@@ -116,6 +140,7 @@ void WatchStream::schedule_reopen() {
 
 void WatchStream::on_served() {
   has_served_ = true;
+  has_ever_served_ = true;
   was_access_refused_ = false;
   if (io_->loop().now() >= probation_ends_at_) io_->calls().on_success(endpoint_index_);
 }
@@ -132,8 +157,10 @@ void WatchStream::on_failed(const net::GrpcStatus& status) {
     io_->calls().forget_token(auth_token_);
     return schedule_reopen();
   }
-  if (status.code != net::grpc_code::kInvalidArgument && status.code != net::grpc_code::kUnimplemented &&
-      !is_access_refusal(status))
+  // A proxy that has lost its route answers 404, which some turn into a status of gRPC.
+  const bool is_unknown_method = status.code == net::grpc_code::kUnimplemented && !has_ever_served_ &&
+                                 !(status.is_error_page && io_->calls().servers().has_worked());
+  if (status.code != net::grpc_code::kInvalidArgument && !is_unknown_method && !is_access_refusal(status))
     return schedule_reopen();
   refuse(status);
 }
@@ -150,6 +177,8 @@ void WatchStream::fail(const Error& error) {
 
 void WatchStream::on_message(ByteView message) {
   if (!is_streaming()) return;
+  heard_at_ = io_->loop().now();
+  if (message.empty() && needs_heartbeats()) return on_served();
   on_response(message);
   // The watch goes on from here once the application has caught up.
   if (waiting_callbacks_ >= kWaitingCallbacksMax || waiting_bytes_ >= kWaitingBytesMax) schedule_reopen();

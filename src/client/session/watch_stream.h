@@ -39,6 +39,8 @@ class WatchStream : public std::enable_shared_from_this<WatchStream> {
   // Returns the first message of a new stream, which says where to resume.
   [[nodiscard]] virtual std::string first_request() = 0;
   virtual void on_response(ByteView message) = 0;
+  // Returns false if the watch has its own way to find a silent server.
+  [[nodiscard]] virtual bool needs_heartbeats() const { return true; }
   // The cluster was restored or built anew. The watch must fail, or forget where it was.
   virtual void on_other_history(const std::string& why) = 0;
   // Called once, when the watch has failed for good.
@@ -65,6 +67,7 @@ class WatchStream : public std::enable_shared_from_this<WatchStream> {
   void log_in();
   void open_stream();
   void open_stream_in(const std::optional<ClusterName>& cluster);
+  void leave_when_silent();
   void on_failed(const net::GrpcStatus& status);
   void on_message(ByteView message);
   void refuse(const net::GrpcStatus& status);
@@ -84,6 +87,9 @@ class WatchStream : public std::enable_shared_from_this<WatchStream> {
   std::string auth_token_;           // the authentication token of the current stream
   bool has_served_ = false;          // the current stream
   bool was_access_refused_ = false;  // since a server last served
+  bool has_ever_served_ = false;
+  Instant heard_at_{};
+  net::TimerId silence_timer_ = 0;
   Instant probation_ends_at_{};
   net::GrpcStatus last_failure_;
   net::TimerId reopen_timer_ = 0;

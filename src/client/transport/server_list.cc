@@ -123,6 +123,7 @@ void ServerList::begin_with_given() {
 }
 
 void ServerList::on_success(size_t index) {
+  has_worked_ = true;
   if (is_given(index)) {
     first_given_ = index;
     return begin_with_given();

@@ -5,9 +5,10 @@
 // all at once and in the background. Those that answer are then offered, so a dead one delays nobody. When they fail
 // too, the given endpoints have their turn again.
 //
-// An index stays valid for the life of the list. Only given() and at() may be called outside the loop's thread.
+// An index stays valid for the life of the list. Other threads may call only given(), at() and has_worked().
 #pragma once
 
+#include <atomic>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -51,6 +52,8 @@ class ServerList {
   [[nodiscard]] std::vector<size_t> learned() const;
 
   void on_success(size_t index);
+  // Returns whether any server has ever served this client.
+  [[nodiscard]] bool has_worked() const { return has_worked_; }
   // Reports that the server could not be reached, was silent, or could not serve. A connection that has worked and then
   // broke does not count, and neither does a limit.
   void on_failure(size_t index);
@@ -74,6 +77,7 @@ class ServerList {
   std::map<size_t, std::unique_ptr<net::Channel>> upload_channels_;
   std::vector<bool> has_failed_;  // by given endpoint, in this outage
   size_t first_given_ = 0;        // the one that served last
+  std::atomic<bool> has_worked_ = false;
   std::string header_;
   std::string metadata_name_;
   std::string metadata_value_;

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 
 #include "base/time.h"
 
@@ -38,8 +39,12 @@ struct GrpcStatus {
   Duration retry_after{};
   // An optional, stable, machine-readable reason. It is sent as google.rpc.ErrorInfo.
   std::string reason;
+  bool is_error_page = false;  // The answer had only an HTTP status, as that of a proxy does.
   [[nodiscard]] bool ok() const { return code == grpc_code::kOk; }
 };
+
+// Asks a watch for an empty message every so many milliseconds.
+inline constexpr std::string_view kHeartbeatHeader = "conclave-heartbeat-ms";
 
 // With a healthy disk, a full queue drains within tens of milliseconds. A longer delay would leave the server idle.
 inline constexpr Duration kRetryAfter = std::chrono::milliseconds(200);

@@ -1,4 +1,5 @@
 // The server side of an HTTP/1.1 connection. It handles one request at a time, so responses stay in order.
+#include <algorithm>
 #include <optional>
 #include <utility>
 
@@ -18,6 +19,12 @@ constexpr Duration kIdleTimeout = std::chrono::seconds(60);
 // The limit for pipelined input that arrives while a response is pending.
 constexpr size_t kPipelinedBytesMax = size_t{160} << 10;
 constexpr size_t kInputBytesMax = kHttp1HeaderBytesMax + kHttpBodyBytesMax + kPipelinedBytesMax;
+
+bool asks_for_grpc(const HttpRequest& request) {
+  return std::ranges::any_of(request.fields, [](const auto& field) {
+    return field.first == "content-type" && field.second.starts_with("application/grpc");
+  });
+}
 
 class Http1Server final : public Protocol, private HttpResponder {
  public:
@@ -137,6 +144,11 @@ class Http1Server final : public Protocol, private HttpResponder {
   // Returns true once `current_request_` holds a complete request. The function below returns the same.
   bool parse_next_request() {
     const Http1ParseResult next = parse_http1(input_, current_request_);
+    // The body of a stream never ends, so its client would have to find out from our silence.
+    if (asks_for_grpc(current_request_.request)) {
+      refuse(415);
+      return false;
+    }
     if (next == Http1ParseResult::kNeedMoreInput) {
       if (bytes_needed_ == 0 && current_request_.bytes > 0) send_continue();
       bytes_needed_ = current_request_.bytes;

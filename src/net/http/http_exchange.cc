@@ -10,6 +10,8 @@ HttpResponse http_refusal(int status) {
       return {.status = status, .body = "the request took too long to come\n"};
     case 413:
       return {.status = status, .body = "the body is larger than 4 MiB\n"};
+    case 415:
+      return {.status = status, .body = "gRPC needs HTTP/2, but this request came over HTTP/1\n"};
     case 431:
       return {.status = status, .body = "the header fields are larger than 16 KiB\n"};
     case 503:

@@ -73,7 +73,9 @@ GrpcStatus status_of_http(int http_status) {
         return grpc_code::kUnknown;
     }
   };
-  return {.code = code(), .message = fmt::format("the server answered with HTTP status {}", http_status)};
+  return {.code = code(),
+          .message = fmt::format("the server answered with HTTP status {}", http_status),
+          .is_error_page = true};
 }
 
 // Maps the error code of RST_STREAM to a gRPC status.
@@ -193,7 +195,7 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   struct Callbacks;
   static Session& self(void* user_data) { return *static_cast<Session*>(user_data); }
   Stream* find(int32_t stream) { return static_cast<Stream*>(nghttp2_session_get_stream_user_data(session_, stream)); }
-  void start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout);
+  void start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout, Duration heartbeat = {});
   void submit(std::unique_ptr<Stream> stream, std::span<const nghttp2_nv> headers, const nghttp2_data_provider* body);
   [[nodiscard]] std::string_view scheme() const { return socket_->tls() == nullptr ? "http" : "https"; }
   void remove(Stream& stream);
@@ -553,13 +555,13 @@ void Session::get(std::string_view path, Duration timeout, Done done) {
 std::unique_ptr<ClientCall> Session::open(std::string_view path, ClientCallEvents events) {
   auto link = std::make_shared<CallState>();
   link->events = std::move(events);
-  start(std::make_unique<StreamingCallStream>(*this, link), path, Duration::zero());
+  start(std::make_unique<StreamingCallStream>(*this, link), path, Duration::zero(), link->events.heartbeat);
   return std::make_unique<StreamingCall>(std::move(link));
 }
 
-void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout) {
+void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout, Duration heartbeat) {
   // The last one makes a server that has long had no leader say so, instead of letting the call time out.
-  std::array<nghttp2_nv, 10> headers = {static_header(":method", "POST"),
+  std::array<nghttp2_nv, 11> headers = {static_header(":method", "POST"),
                                         static_header(":scheme", scheme()),
                                         header(":path", path, NGHTTP2_NV_FLAG_NO_COPY_NAME),
                                         static_header(":authority", authority_),
@@ -573,6 +575,11 @@ void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Durat
   if (timeout > Duration::zero()) {
     timeout_text = format_grpc_timeout(timeout);
     headers[count++] = header("grpc-timeout", timeout_text, NGHTTP2_NV_FLAG_NO_COPY_NAME);
+  }
+  std::string heartbeat_text;
+  if (heartbeat > Duration::zero()) {
+    heartbeat_text = std::to_string(to_milliseconds(heartbeat));
+    headers[count++] = header(kHeartbeatHeader, heartbeat_text, NGHTTP2_NV_FLAG_NO_COPY_NAME);
   }
   nghttp2_data_provider provider;
   provider.source.ptr = stream.get();

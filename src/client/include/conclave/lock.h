@@ -6,7 +6,8 @@
 namespace conclave::client {
 
 struct LockOptions {
-  // How long to wait for the lock. Zero waits until it is granted or cancelled.
+  // How long to wait for other holders. Zero waits until the lock is granted or cancelled. However short it is, the
+  // cluster has the client's request timeout to say whether the lock is free.
   std::chrono::milliseconds timeout{0};
   // Cancels the wait. The call then fails with kCancelled, unless it has already completed.
   std::stop_token cancel{};
