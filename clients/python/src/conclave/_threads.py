@@ -30,9 +30,10 @@ from ._options import Arguments, Endpoints, read_options
 from ._outcomes import Outcome, outcome_of
 from ._periods import PeriodRecord, Schedule, checked_period_ms
 from ._replies import Reply
-from ._runtime import io_loop, is_io_thread, now, run_in_thread, submit
+from ._runtime import io_loop, is_io_thread, now, submit
 from ._watches import Change, ElectionWatch, KeyWatch
 from ._wire import Key, Value, checked_seconds, encode
+from ._worker_threads import WorkerThreads
 from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_workers
 
 P = ParamSpec("P")
@@ -241,20 +242,19 @@ class Client:
 
     def serve(self, pool: str, function: Callable[[Item], object], *, capacity: int = 100, name: str | None = None,
               address: Value = b"", weight: int = 1, ride_out: bool = False) -> None:
-        """Calls `function` on a new thread for each assigned item, and gives the item back when it ends. Returns after drain()."""
-        with logging_errors(f"serve {pool!r}"):
-            _run_worker(PoolWorker(self._engine.get(), pool, _in_threads(function, Item), name=name, address=address,
+        """Calls `function` on a thread for each assigned item, and gives the item back when it ends. Returns after drain()."""
+        with logging_errors(f"serve {pool!r}"), _in_threads(function, Item) as start:
+            _run_worker(PoolWorker(self._engine.get(), pool, start, name=name, address=address,
                                    capacity=capacity, weight=weight, ride_out=ride_out))
 
     def work(self, queues: str | Sequence[str], function: Callable[[Task], object], *, at_once: int = 1,
              name: str | None = None, ride_out: bool = False, run_max: float | None = None) -> None:
-        """Calls `function` on a new thread for each task, which is done if it returns and retried if it raises. Returns after drain().
+        """Calls `function` on a thread for each task, which is done if it returns and retried if it raises. Returns after drain().
 
         After `run_max` seconds the function is told to stop, and the attempt has failed.
         """
-        with logging_errors(f"work on {queues!r}"):
-            _run_worker(QueueWorker(self._engine.get(), queues, _in_threads(function, Task), name=name, at_once=at_once,
-                                    ride_out=ride_out, run_max=run_max))
+        with logging_errors(f"work on {queues!r}"), _in_threads(function, Task) as start:
+            _run_worker(QueueWorker(self._engine.get(), queues, start, name=name, at_once=at_once, ride_out=ride_out, run_max=run_max))
 
     def enqueue(self, queue: str, value: Value, *, name: str | None = None, delay: float = 0, prefix: str = "",
                 if_absent: bool = False, unique_for: float = 0, guard: Guard | None = None) -> Enqueued:
@@ -413,22 +413,24 @@ def _run_worker(worker: Worker | Schedule) -> None:
                 running.wait()
 
 
-def _in_threads(function: Callable[[T], object], wrap: Callable[[Work], T]) -> StartWork:
+@contextlib.contextmanager
+def _in_threads(function: Callable[[T], object], wrap: Callable[[Work], T]) -> Iterator[StartWork]:
     _check_function(function)
 
-    def run(work: Work) -> Outcome:
+    def run(work: Work) -> tuple[Outcome, bool]:
         try:
             _call(function, wrap(work), work.grant)
         except BaseException as error:
             return conclude(work, error)
         return conclude(work, None)
 
-    def conclude(work: Work, error: BaseException | None) -> Outcome:
+    def conclude(work: Work, error: BaseException | None) -> tuple[Outcome, bool]:
         if work.grant.is_inherited:
             exit_child(error)
-        return outcome_of(work.key, work.grant, error)
+        return outcome_of(work.key, work.grant, error), error is None and not work.grant.has_timed_out
 
-    return lambda work: run_in_thread(f"conclave {work.key}", lambda: run(work))
+    with contextlib.closing(WorkerThreads(run)) as threads:
+        yield threads.start
 
 
 def _check_function(function: object) -> None:

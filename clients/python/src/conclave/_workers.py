@@ -50,7 +50,7 @@ class Work:
         return f"{self.source}/{self.grant.name}"
 
 
-# Starts the application's function, on a new thread or on the application's event loop.
+# Starts the application's function, on a thread or on the application's event loop.
 StartWork = Callable[[Work], Reply[Outcome]]
 
 
