@@ -24,13 +24,14 @@ from ._groups import Member, View
 from ._handles import Guard
 from ._keys import KeyValue, Listing, TxnResult
 from ._schedules import ScheduleDescription
+from ._service_threads import Service
 from ._threads import Client, Held, Item, Membership, Task, connect
 from ._watches import Change
 
 __all__ = ["Change", "Client", "DoNotRetry", "Enqueued", "Error", "Guard", "Held", "Item", "ItemDescription", "KeyValue", "Leader",
            "Listing", "Lost", "Member", "Membership", "NewTask", "NotAcquired", "NotApplied", "PoolDescription", "Purged",
-           "QueueDescription", "QueueSettings", "Rejected", "Retried", "RetryAfter", "ScheduleDescription", "Task", "TaskDescription",
-           "TxnResult", "Unknown", "View", "WorkerDescription", "WorkerTrouble", "aio", "connect"]
+           "QueueDescription", "QueueSettings", "Rejected", "Retried", "RetryAfter", "ScheduleDescription", "Service", "Task",
+           "TaskDescription", "TxnResult", "Unknown", "View", "WorkerDescription", "WorkerTrouble", "aio", "connect"]
 
 # Tracebacks then show the names that a program can catch.
 for _kind in (DoNotRetry, Error, Lost, NotAcquired, NotApplied, Rejected, RetryAfter, Unknown):

@@ -112,6 +112,10 @@ class Engine:
         if self._shutdown:
             await self._shutdown
 
+    def skip_at_exit(self) -> None:
+        """A service has given this engine's work all the time that there is."""
+        _engines.discard(self)
+
     def _shut_down_if_idle(self) -> None:
         if self.is_closed and not self.activities and not self._shutdown:
             self.cluster.close()

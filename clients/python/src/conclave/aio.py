@@ -43,14 +43,15 @@ from ._periods import PeriodRecord, Schedule, checked_period_ms
 from ._replies import Reply
 from ._runtime import io_loop, now, submit
 from ._schedules import ScheduleDescription
+from ._service_asyncio import Service
 from ._watches import Change, ElectionWatch, KeyWatch
 from ._wire import Key, Value, checked_seconds, encode
 from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_workers
 
 __all__ = ["Change", "Client", "DoNotRetry", "Enqueued", "Error", "Guard", "Held", "Item", "ItemDescription", "KeyValue", "Leader",
            "Listing", "Lost", "Member", "Membership", "NewTask", "NotAcquired", "NotApplied", "PoolDescription", "Purged",
-           "QueueDescription", "QueueSettings", "Rejected", "Retried", "RetryAfter", "ScheduleDescription", "Task", "TaskDescription",
-           "TxnResult", "Unknown", "View", "WorkerDescription", "WorkerTrouble", "connect"]
+           "QueueDescription", "QueueSettings", "Rejected", "Retried", "RetryAfter", "ScheduleDescription", "Service", "Task",
+           "TaskDescription", "TxnResult", "Unknown", "View", "WorkerDescription", "WorkerTrouble", "connect"]
 
 P = ParamSpec("P")
 T = TypeVar("T")

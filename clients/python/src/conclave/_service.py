@@ -1,0 +1,195 @@
+"""What the services for threads and for asyncio share: the registration of functions, and what a run does for each."""
+import abc
+import asyncio
+import contextlib
+import contextvars
+import datetime
+import functools
+import os
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any, TypeVar, Unpack
+
+from . import _limits, _threads, aio
+from ._administration import QueueSettings, _wire_settings
+from ._declarations import declare_pool, declare_queue, declare_schedule
+from ._errors import Rejected
+from ._handles import Guard
+from ._log import log
+from ._options import Arguments, Endpoints
+from ._replies import Reply, finished
+from ._runtime import now, submit
+from ._service_run import Part, Run
+from ._signals import stopping_on_signals
+from ._wire import Message, Value, checked_milliseconds, checked_name, encode
+
+F = TypeVar("F", bound=Callable[[Any], object])
+Function = Callable[[Any], Any]
+
+# Kubernetes kills a process 30 seconds after SIGTERM.
+GRACE = 25.0
+# A leader that has failed campaigns again after this many seconds. The pause doubles while it keeps failing.
+LEADER_PAUSE_MIN = 1.0
+LEADER_PAUSE_MAX = 10.0
+
+# The service whose function is running.
+current_service: contextvars.ContextVar[object] = contextvars.ContextVar("conclave.service", default=None)
+
+
+class LeaderFailed(BaseException):
+    """Makes elect() resign and end. It is no Exception, because elect() would log that a second time."""
+
+
+def judge_leader(term: Guard, error: BaseException) -> None:
+    """Returns only if the error says that the term is over."""
+    if not term._grant.explains(error):
+        log.error("Conclave: the leader of %r has failed, so it resigns and campaigns again", term.name, exc_info=error)
+        raise LeaderFailed from None
+
+
+class BaseService(abc.ABC):
+    client: "_threads.Client | aio.Client"
+
+    def __init__(self, endpoints: Endpoints, grace: float, keep: float, around: Function | None, options: Arguments) -> None:
+        if not checked_milliseconds("grace", grace, _limits.TTL_MAX):
+            raise Rejected("INVALID_OPTIONS", "grace must be above zero")
+        checked_milliseconds("keep", keep, _limits.POOL_REJOIN_MAX)
+        if around is not None and not callable(around):
+            raise TypeError(f"around must be a function that takes a task, item or term and returns a context manager, not {around!r}")
+        self._endpoints, self._options, self._grace, self._keep = endpoints, options, grace, keep
+        self._around: Function = around or contextlib.nullcontext
+        self._parts: dict[str, Part] = {}
+        self._last_run: Run | None = None
+
+    @abc.abstractmethod
+    def _wrap(self, function: Function, is_leader: bool) -> Function:
+        """Checks the function's kind, and puts the hook around it."""
+
+    @abc.abstractmethod
+    def _caller(self) -> Callable[[Callable[[], Any]], Awaitable[object]]:
+        """Returns Run.call for a run that starts now."""
+
+    @property
+    def is_healthy(self) -> bool:
+        """This is true from the start until the service stops or fails. It stays true in an outage, which no restart would mend."""
+        return self._run is not None and not self._run.is_stopping
+
+    @property
+    def error(self) -> BaseException | None:
+        """What has ended the service since its last start, such as a missing permission."""
+        return self._run.error if self._run else None
+
+    def work(self, queue: str, *, at_once: int = 1, name: str | None = None, ride_out: bool = False, run_max: float | None = None,
+             **settings: Unpack[QueueSettings]) -> Callable[[F], F]:
+        """Decorates the function for a queue's tasks. The options are those of Client.work() and Client.create_queue()."""
+        _wire_settings(settings)
+
+        async def part(function: Function, run: Run) -> None:
+            if await run.unless_stopped(declare_queue(run.declarer._engine.get(), queue, settings)):
+                await run.call(lambda: run.workers.work(queue, function, at_once=at_once, name=name, ride_out=ride_out, run_max=run_max))
+
+        return self._decorator(f"the queue {checked_name(queue)!r}", part)
+
+    def serve(self, pool: str, *, shards: int = 0, delay: float = 0, rejoin: float = 0, capacity: int = 100, name: str | None = None,
+              address: Value = b"", weight: int = 1, ride_out: bool = False) -> Callable[[F], F]:
+        """Decorates the function for a pool's items. The options are those of Client.create_pool() and Client.serve()."""
+        async def part(function: Function, run: Run) -> None:
+            if await run.unless_stopped(declare_pool(run.declarer._engine.get(), pool, shards, delay, rejoin)):
+                await run.call(lambda: run.workers.serve(pool, function, capacity=capacity, name=name, address=address, weight=weight,
+                                                         ride_out=ride_out))
+
+        return self._decorator(f"the pool {checked_name(pool)!r}", part)
+
+    def lead(self, election: str, *, value: Value = b"", priority: int = 0, ride_out: bool = False) -> Callable[[F], F]:
+        """Decorates the function for each term. If it raises, the service logs that, resigns, pauses and campaigns again."""
+        async def part(function: Function, run: Run) -> None:
+            pause = 0.0
+            while await run.unless_stopped(asyncio.sleep(pause)):
+                began_at = now()
+                with contextlib.suppress(LeaderFailed):
+                    await run.call(lambda: run.leaders.elect(election, function, value=value, priority=priority, ride_out=ride_out))
+                    return
+                pause = min(2 * pause, LEADER_PAUSE_MAX) if pause and now() - began_at < LEADER_PAUSE_MAX else LEADER_PAUSE_MIN
+
+        return self._decorator(f"the election {checked_name(election)!r}", part, is_leader=True)
+
+    def cron(self, name: str, expression: str, *, time_zone: str | datetime.tzinfo | None = None, value: Value | None = None,
+             late_max: float | None = None, start_within: float | None = None, allow_overlap: bool | None = None, at_once: int = 1,
+             ride_out: bool = False, run_max: float | None = None, **settings: Unpack[QueueSettings]) -> Callable[[F], F]:
+        """Decorates the function for a schedule's runs, which are the tasks of a queue with the same name.
+
+        The options are those of Client.create_schedule() and work(). The schedule keeps its pause, and each setting that is None here.
+        """
+        line: Message = {"expression": expression, "queue": name, "allow_overlap": allow_overlap,
+                         "time_zone": time_zone and str(time_zone), "value": None if value is None else encode(value),
+                         "late_max_ms": late_max and checked_milliseconds("late_max", late_max, _limits.LATE_MAX),
+                         "start_within_ms": start_within and checked_milliseconds("start_within", start_within, _limits.LATE_MAX)}
+        named = {field: setting for field, setting in line.items() if setting is not None}
+        register_worker = self.work(name, at_once=at_once, ride_out=ride_out, run_max=run_max, **settings)
+
+        async def part(run: Run) -> None:
+            engine = run.declarer._engine.get()
+
+            async def declare(term: "aio.Held") -> None:
+                await declare_schedule(engine, name, named, may_change=True)
+                await term.wait()
+
+            # A bad line must end the first copy of its release, and not all of them once the old release is gone.
+            if await run.unless_stopped(declare_schedule(engine, name, named, may_change=False)):
+                await run.unless_stopped(run.declarer.elect(f"{name}.declarer", declare))
+
+        def register(function: F) -> F:
+            register_worker(function)
+            self._parts[f"the schedule {name!r}"] = part
+            return function
+
+        return register
+
+    def _decorator(self, what: str, part: Callable[[Function, Run], Any], is_leader: bool = False) -> Callable[[F], F]:
+        def register(function: F) -> F:
+            if self._is_running:
+                raise RuntimeError(f"the service is running, so it is too late to register a function for {what}")
+            if what in self._parts:
+                raise ValueError(f"the service already has a function for {what}")
+            self._parts[what] = functools.partial(part, self._wrap(function, is_leader))
+            return function
+
+        return register
+
+    @property
+    def _run(self) -> Run | None:
+        """A forked child has no share in its parent's run."""
+        return self._last_run if self._last_run and self._last_run.pid == os.getpid() else None
+
+    @property
+    def _is_running(self) -> bool:
+        return self._run is not None and not self._run.ended.is_set()
+
+    def _new_run(self, owns_process: bool) -> Run:
+        if self._is_running:
+            raise RuntimeError("the service is already running")
+        if not self._parts:
+            raise RuntimeError("the service has nothing to do: register a function with work(), serve(), lead() or cron() first")
+        return Run(lambda: type(self.client)(self._endpoints, **self._options), aio.Client(self._endpoints, **self._options),
+                   self._caller(), self._grace, self._keep, owns_process)
+
+    def _start(self, run: Run) -> Reply[None]:
+        self._last_run = run
+        return submit(run.supervise(self._parts))
+
+    @contextlib.contextmanager
+    def _running_with_signals(self) -> Iterator[Reply[None]]:
+        run = self._new_run(owns_process=True)
+        with stopping_on_signals(run.request_stop):
+            yield self._start(run)
+
+    def _request_stop(self) -> Reply[Any]:
+        """Returns what stop() waits for. One of the service's own functions would be waiting for itself."""
+        if run := self._run:
+            run.request_stop()
+            if current_service.get() is not self:
+                return submit(run.ended.wait())
+        return finished(None)
+
+    def _raise_error(self) -> None:
+        if error := self.error:
+            raise error

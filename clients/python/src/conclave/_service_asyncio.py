@@ -1,0 +1,79 @@
+"""The service for asyncio."""
+import asyncio
+import inspect
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack
+from typing import Any, Self, Unpack
+
+from . import aio
+from ._handles import check_finished
+from ._options import Arguments, Endpoints
+from ._service import GRACE, BaseService, Function, current_service, judge_leader
+from ._threads import SIGNAL_CHECK_INTERVAL
+
+
+class Service(BaseService):
+    """Is like conclave.Service, for async functions. They run on the event loop that starts it."""
+
+    client: "aio.Client"
+
+    def __init__(self, endpoints: Endpoints = None, *, grace: float = GRACE, keep: float = 0,
+                 around: Callable[["aio.Held"], AbstractAsyncContextManager[object] | AbstractContextManager[object]] | None = None,
+                 **options: Unpack[Arguments]) -> None:
+        super().__init__(endpoints, grace, keep, around, options)
+        self.client = aio.Client(endpoints, **options)
+
+    async def __aenter__(self) -> Self:
+        await self.start()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.stop()
+        self._raise_error()
+
+    async def run(self) -> None:
+        with self._running_with_signals() as reply:
+            try:
+                ended = reply.on_this_loop()
+                while not ended.done():
+                    await asyncio.wait([ended], timeout=SIGNAL_CHECK_INTERVAL)
+            finally:
+                await self.stop()
+        self._raise_error()
+
+    async def start(self) -> None:
+        self._start(self._new_run(owns_process=False))
+
+    async def stop(self) -> None:
+        await self._request_stop().on_this_loop()
+
+    def _caller(self) -> Callable[[Callable[[], Any]], Awaitable[object]]:
+        loop = asyncio.get_running_loop()
+        return lambda call: asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call(), loop))
+
+    def _wrap(self, function: Function, is_leader: bool) -> Function:
+        if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function), type(function).__call__))):
+            raise TypeError(f"expected an async function, not {function!r}; conclave.Service takes ordinary functions")
+
+        async def call(work: "aio.Held") -> None:
+            current_service.set(self)
+            async with AsyncExitStack() as stack:
+                manager = self._around(work)
+                if isinstance(manager, AbstractAsyncContextManager):
+                    await stack.enter_async_context(manager)
+                else:
+                    stack.enter_context(manager)
+                check_finished(await function(work))
+
+        async def lead(term: "aio.Held") -> None:
+            try:
+                await call(term)
+            except asyncio.CancelledError as error:
+                # If nobody has cancelled the leader, it has awaited something that was cancelled.
+                if (task := asyncio.current_task()) and task.cancelling():
+                    raise
+                judge_leader(term, error)
+            except (Exception, SystemExit) as error:
+                judge_leader(term, error)
+
+        return lead if is_leader else call

@@ -1,0 +1,84 @@
+"""One run of a service, from a start to its stop.
+
+The coroutines run on the IO thread, so a stop keeps to its time even if the application's event loop is blocked.
+"""
+import asyncio
+import os
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from typing import Any
+
+from . import _threads, aio
+from ._log import log
+from ._runtime import call_on_io_thread, spawn
+from ._signals import end_process
+
+# Tasks may finish during this share of the grace. Then they are told to stop, and have the rest of it for that.
+DRAIN_SHARE = 0.8
+
+Part = Callable[["Run"], Coroutine[Any, Any, None]]
+
+
+class Run:
+    def __init__(self, connect: Callable[[], "_threads.Client | aio.Client"], declarer: "aio.Client",
+                 call: Callable[[Callable[[], Any]], Awaitable[object]], grace: float, keep: float, owns_process: bool) -> None:
+        # Leaders have a client of their own, so that they resign at once while the workers still drain.
+        self.workers, self.leaders = connect(), connect()
+        self.declarer = declarer
+        # Makes a long call of `workers` or `leaders`, on a new thread or on the application's event loop.
+        self.call = call
+        self.error: BaseException | None = None
+        self.is_stopping = False
+        self.pid = os.getpid()
+        self.ended = asyncio.Event()
+        self._grace, self._keep, self._owns_process = grace, keep, owns_process
+        self._stop_requested = asyncio.Event()
+
+    def request_stop(self) -> None:
+        """Any thread and a signal handler may call this."""
+        self.is_stopping = True
+        call_on_io_thread(self._stop_requested.set)
+
+    async def unless_stopped(self, step: Coroutine[Any, Any, object]) -> bool:
+        """Awaits a step that a stop cancels. Returns whether the service goes on."""
+        task, stop = spawn(step), spawn(self._stop_requested.wait())
+        await asyncio.wait([task, stop], return_when=asyncio.FIRST_COMPLETED)
+        stop.cancel()
+        task.cancel()
+        await asyncio.wait([task])
+        if not task.cancelled() and task.exception() and not self.is_stopping:
+            task.result()
+        return not self.is_stopping
+
+    async def supervise(self, parts: Mapping[str, Part]) -> None:
+        try:
+            running = {spawn(self._run_part(what, part)): what for what, part in parts.items()}
+            await self._stop_requested.wait()
+            await self._stop(running)
+        finally:
+            self.ended.set()
+
+    async def _run_part(self, what: str, part: Part) -> None:
+        try:
+            await part(self)
+        except Exception as error:
+            self.error = self.error or error
+            log.error("Conclave: the service ends, because it cannot go on with %s: %s", what, error)
+        finally:
+            self.request_stop()
+
+    async def _stop(self, running: dict[asyncio.Task[None], str]) -> None:
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + self._grace
+        engines = [client._engine.get() for client in (self.workers, self.leaders, self.declarer)]
+        self.workers.drain(keep=self._keep)
+        spawn(self.leaders._engine.get().close())
+        await asyncio.wait(running, timeout=self._grace * DRAIN_SHARE)
+        closing = [spawn(engine.close_and_wait_for_work()) for engine in engines]
+        await asyncio.wait([*running, *closing], timeout=deadline - loop.time())
+        for engine in engines:
+            engine.skip_at_exit()
+        if late := [what for task, what in running.items() if not task.done()]:
+            log.error("Conclave: the grace of %g s is over, and the work on %s has not ended. What it holds is released when it ends, "
+                      "or expires after the process", self._grace, " and ".join(late))
+            if self._owns_process:
+                end_process()

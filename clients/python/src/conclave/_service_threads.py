@@ -1,0 +1,88 @@
+"""The service for threads."""
+import atexit
+import inspect
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractContextManager
+from typing import Any, Self, Unpack
+
+from ._forks import exit_child
+from ._handles import check_finished
+from ._options import Arguments, Endpoints
+from ._runtime import run_in_thread
+from ._service import GRACE, BaseService, Function, current_service, judge_leader
+from ._threads import SIGNAL_CHECK_INTERVAL, Client, Held
+
+
+class Service(BaseService):
+    """Runs functions for queues, pools, elections and cron lines, through outages and deploys.
+
+    `grace` is the time for the whole stop, and `keep` is as for Client.drain(). `around` is called with each task, item or term, and
+    returns a context manager in which the function runs. The other arguments are those of connect().
+    """
+
+    # For the application's own calls. It works whether or not the service runs.
+    client: Client
+
+    def __init__(self, endpoints: Endpoints = None, *, grace: float = GRACE, keep: float = 0,
+                 around: Callable[[Held], AbstractContextManager[object]] | None = None, **options: Unpack[Arguments]) -> None:
+        super().__init__(endpoints, grace, keep, around, options)
+        self.client = Client(endpoints, **options)
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+        self._raise_error()
+
+    def run(self) -> None:
+        """Runs until SIGTERM, SIGINT or stop(), and raises the error if one has ended the service.
+
+        A second signal ends the process, and so does a stop that takes longer than the grace.
+        """
+        with self._running_with_signals() as ended:
+            try:
+                while not ended.wait(SIGNAL_CHECK_INTERVAL) and self._run:
+                    pass
+            finally:
+                self.stop()
+        self._raise_error()
+
+    def start(self) -> None:
+        """Starts in the background, without waiting for the cluster. It leaves the signals alone, and stops at exit at the latest."""
+        self._start(self._new_run(owns_process=False))
+        atexit.register(self._stop_and_wait)
+
+    def stop(self) -> None:
+        """Resigns, hands over the items and lets the tasks finish. Returns within the grace, and the service can then start again."""
+        self._stop_and_wait()
+        if not self._is_running:
+            atexit.unregister(self._stop_and_wait)
+
+    def _stop_and_wait(self) -> None:
+        self._request_stop().wait()
+
+    def _caller(self) -> Callable[[Callable[[], Any]], Awaitable[object]]:
+        return lambda call: run_in_thread("conclave-service", call).on_this_loop()
+
+    def _wrap(self, function: Function, is_leader: bool) -> Function:
+        if not callable(function) or inspect.iscoroutinefunction(function):
+            raise TypeError(f"expected an ordinary function, not {function!r}; conclave.aio.Service takes async functions")
+
+        def call(work: Held) -> None:
+            current_service.set(self)
+            with self._around(work):
+                check_finished(function(work))
+
+        def lead(term: Held) -> None:
+            try:
+                call(term)
+            except BaseException as error:
+                if term._grant.is_inherited:
+                    exit_child(error)
+                judge_leader(term, error)
+            if term._grant.is_inherited:
+                exit_child(None)
+
+        return lead if is_leader else call

@@ -1,0 +1,40 @@
+"""The service of deploy_test.py, with asyncio. The short timeout only shortens the test's outage."""
+import asyncio
+import os
+
+import conclave
+
+service = conclave.aio.Service(timeout=2)
+
+
+def write(*words):
+    with open(os.environ["DATABASE"], "a") as database:
+        print(os.environ["COPY"], *words, file=database)
+
+
+@service.work("shop/receipts", at_once=4, attempts=50)
+@service.work("shop/emails")
+async def send(task):
+    write("begin", task.name, task.attempt)
+    await asyncio.sleep(0.3)
+    write("end", task.name, task.attempt)
+
+
+@service.serve("shop/carts", shards=6, rejoin=1)
+async def keep_carts(item):
+    while await item.wait(0.1):
+        write("item", item.name, item.token)
+
+
+@service.cron("shop/report", os.environ["CRON"])
+async def report(_):
+    write("report")
+
+
+@service.lead("shop/sweeper")
+async def sweep(term):
+    while await term.wait(0.1):
+        write("lead", term.token)
+
+
+asyncio.run(service.run())
