@@ -131,6 +131,8 @@ final class SessionLink {
     private final double begunAt = now();
     private final Runnable onNews = this::onNews;
     private final Runnable read = this::read;
+    /** The time of a greeting does not count as silence. */
+    private double askedAt = begunAt;
     private Opening opening;
     private Source attempt;
     private int tries;
@@ -158,7 +160,11 @@ final class SessionLink {
     }
 
     double silentSince() {
-      double own = !request.waitsForName() && begunAt > heardAt ? begunAt : Clock.NEVER;
+      if (attempt == null && opening != null && opening.hasGreeted()) {
+        // Starting over would forget what speaks for the fall-back, and impatient callers could put that off until the session is lost.
+        return Clock.NEVER;
+      }
+      double own = !request.waitsForName() && askedAt > heardAt ? askedAt : Clock.NEVER;
       return attempt instanceof Attachment carrier ? Math.min(own, carrier.silentSince()) : own;
     }
 
@@ -166,6 +172,7 @@ final class SessionLink {
       Consumer<Request> call = SessionLink.this::call;
       attachment = stream == null ? new Attachment.InJson(post(), call) : new Attachment.OnStream(stream, body(), call);
       attempt = attachment;
+      askedAt = now();
     }
 
     private Attempt post() {

@@ -86,6 +86,11 @@ public final class Opening {
     return false;
   }
 
+  /** Returns whether the server has answered a probe. Any silence since then may be that of a proxy, which only this opening can tell. */
+  public boolean hasGreeted() {
+    return stream != null || evidence > 0;
+  }
+
   /** Returns the stream, whose server may from now on be silent for that many seconds, or null if the caller must use JSON. */
   public Duplex result(double patience) {
     cluster.fallback.isInUse = stream == null;
