@@ -147,6 +147,10 @@ public final class Membership implements AutoCloseable {
   }
 
   private void catchUp(Bytes sent) {
+    if (sent.equals(value)) {
+      // The thread that joins again need not queue behind the callers of update().
+      return;
+    }
     updating.lock();
     try {
       if (!sent.equals(value)) {

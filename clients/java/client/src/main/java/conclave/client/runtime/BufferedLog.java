@@ -4,6 +4,7 @@ import java.lang.System.Logger;
 import java.util.ArrayDeque;
 import java.util.Queue;
 import java.util.ResourceBundle;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /**
@@ -21,8 +22,9 @@ public final class BufferedLog implements Logger {
 
   private final Supplier<Logger> target;
   private final Queue<Line> lines = new ArrayDeque<>(LINES_MAX + 1);
+  private final Consumer<Line> add = this::add;
   private long dropped;
-  private boolean isDelivering;
+  private volatile boolean isDelivering;
 
   BufferedLog(Supplier<Logger> target) {
     this.target = target;
@@ -40,19 +42,23 @@ public final class BufferedLog implements Logger {
   }
 
   @Override
-  public synchronized void log(Level level, ResourceBundle bundle, String message, Throwable thrown) {
+  public void log(Level level, ResourceBundle bundle, String message, Throwable thrown) {
     try {
-      if (lines.size() < LINES_MAX) {
-        lines.add(new Line(level, message, thrown));
-      } else {
-        dropped++;
-      }
-      if (!isDelivering) {
-        Threads.daemon("conclave-log", this::deliver).start();
-        isDelivering = true;
-      }
+      Pinning.run(add, new Line(level, message, thrown));
     } catch (VirtualMachineError exhausted) {
       // There is no room for the line or the thread. The next line starts the thread.
+    }
+  }
+
+  private synchronized void add(Line line) {
+    if (lines.size() < LINES_MAX) {
+      lines.add(line);
+    } else {
+      dropped++;
+    }
+    if (!isDelivering) {
+      Threads.daemon("conclave-log", this::deliver).start();
+      isDelivering = true;
     }
   }
 
@@ -62,10 +68,10 @@ public final class BufferedLog implements Logger {
     log(level, bundle, message, (Throwable) null);
   }
 
-  /** Waits until all lines have been delivered, or until the deadline. */
-  public synchronized boolean flush(double deadline) throws InterruptedException {
-    for (long nanos; isDelivering && (nanos = Clock.nanosUntil(deadline)) > 0; ) {
-      wait(nanos / 1_000_000 + 1);
+  /** Waits until all lines have been delivered, or until the deadline. It takes no lock, for the reason in {@link Pinning}. */
+  public boolean flush(double deadline) throws InterruptedException {
+    while (isDelivering && Clock.now() < deadline) {
+      Thread.sleep(1);
     }
     return !isDelivering;
   }
@@ -92,7 +98,6 @@ public final class BufferedLog implements Logger {
     }
     if (lines.isEmpty()) {
       isDelivering = false;
-      notifyAll();
     }
     return lines.poll();
   }

@@ -1,6 +1,7 @@
 package conclave.client.runtime;
 
 import java.time.Duration;
+import java.util.function.Consumer;
 import java.util.function.LongSupplier;
 
 /**
@@ -19,8 +20,9 @@ public final class Clock {
   private final LongSupplier monotonicNanos;
   private final LongSupplier wallMillis;
   private final long origin;
-  private double wallLead;
-  private double gained;
+  private final Consumer<Clock> adjust = Clock::adjust;
+  private volatile double wallLead;
+  private volatile double gained;
 
   Clock(LongSupplier monotonicNanos, LongSupplier wallMillis) {
     this.monotonicNanos = monotonicNanos;
@@ -43,7 +45,18 @@ public final class Clock {
     return (long) Math.ceil((deadline - now()) * 1e9);
   }
 
-  synchronized double read() {
+  /** All threads read the clock all the time, so it takes a lock only after a jump. */
+  double read() {
+    double wall = wallMillis.getAsLong() / 1e3;
+    double moment = monotonic();
+    if (Math.abs(wall - moment - wallLead) > JUMP_MIN) {
+      Pinning.run(adjust, this);
+      moment = monotonic();
+    }
+    return moment + gained;
+  }
+
+  private synchronized void adjust() {
     // The wall clock is read between two monotonic readings, so that a pause of this thread does not look like a jump.
     double before = monotonic();
     double wall = wallMillis.getAsLong() / 1e3;
@@ -54,7 +67,6 @@ public final class Clock {
     } else if (wall - before < wallLead - JUMP_MIN) {
       wallLead = wall - before;
     }
-    return after + gained;
   }
 
   private double monotonic() {

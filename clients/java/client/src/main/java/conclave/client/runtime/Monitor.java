@@ -2,44 +2,40 @@ package conclave.client.runtime;
 
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
-import java.util.concurrent.locks.Condition;
-import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.BooleanSupplier;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /** The one lock around a client's state. Neither I/O nor the application's code runs under it. It is re-entrant. */
 public final class Monitor {
-  private final ReentrantLock lock = new ReentrantLock();
+  private final Consumer<Runnable> runLocked = this::runLocked;
 
   public void run(Runnable action) {
-    lock.lock();
-    try {
-      action.run();
-    } finally {
-      lock.unlock();
-    }
+    Pinning.run(runLocked, action);
   }
 
   public <T> T get(Supplier<T> action) {
-    lock.lock();
-    try {
-      return action.get();
-    } finally {
-      lock.unlock();
-    }
+    return Pinning.call(Monitor::getLocked, this, action);
+  }
+
+  private synchronized void runLocked(Runnable action) {
+    action.run();
+  }
+
+  private synchronized <T> T getLocked(Supplier<T> action) {
+    return action.get();
   }
 
   public boolean isHeldByThisThread() {
-    return lock.isHeldByCurrentThread();
+    return Thread.holdsLock(this);
   }
 
   public Signal newSignal() {
     return new Signal();
   }
 
-  /** Lets threads wait for a condition on the state. */
+  /** Lets threads wait for a condition on the state. They must not hold the lock, and so a virtual thread leaves its carrier. */
   public final class Signal {
-    private final Condition changed = lock.newCondition();
     private final Queue<Waker> wakers = new ConcurrentLinkedQueue<>();
     private final Runnable signalAll = this::signalAll;
 
@@ -48,7 +44,6 @@ public final class Monitor {
     }
 
     private void signalAll() {
-      changed.signalAll();
       for (Waker waker; (waker = wakers.poll()) != null; ) {
         waker.run();
       }
@@ -61,29 +56,27 @@ public final class Monitor {
 
     /** Checks the condition under the lock after each wake(). Returns false at the deadline. */
     public boolean await(BooleanSupplier condition, double deadline) throws InterruptedException {
-      lock.lock();
-      try {
-        while (!condition.getAsBoolean()) {
-          long nanos = Clock.nanosUntil(deadline);
-          if (nanos <= 0) {
-            return false;
-          }
-          changed.awaitNanos(nanos);
-        }
-        return true;
-      } finally {
-        lock.unlock();
-      }
+      return awaitAndGet(condition, deadline, condition::getAsBoolean);
     }
 
-    /** Like await(), and then runs the action before any other thread can make the condition false again. */
+    /** Like await(), and then runs the action before any other thread can make the condition false again. It must not return null. */
     public <T> T awaitAndGet(BooleanSupplier condition, double deadline, Supplier<T> action) throws InterruptedException {
-      lock.lock();
+      Waker.OfThread waker = new Waker.OfThread();
+      Supplier<T> look = () -> {
+        if (condition.getAsBoolean() || waker.hasCome(deadline)) {
+          return action.get();
+        }
+        runAtNextWake(waker);
+        return null;
+      };
       try {
-        await(condition, deadline);
-        return action.get();
+        T result;
+        while ((result = get(look)) == null) {
+          waker.park();
+        }
+        return result;
       } finally {
-        lock.unlock();
+        wakers.remove(waker);
       }
     }
 

@@ -21,7 +21,7 @@ public interface Steps<T> {
   default T await() throws InterruptedException {
     Waker.OfThread waker = new Waker.OfThread();
     T result;
-    while ((result = step(waker)) == null) {
+    while ((result = Pinning.call(Steps<T>::step, this, waker)) == null) {
       waker.park();
     }
     return result;
@@ -33,7 +33,7 @@ public interface Steps<T> {
     boolean wasInterrupted = false;
     try {
       T result;
-      while ((result = step(waker)) == null) {
+      while ((result = Pinning.call(Steps<T>::step, this, waker)) == null) {
         wasInterrupted |= waker.parkUntilInterrupt();
       }
       return result;

@@ -11,11 +11,13 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 
 /** The daemon threads of one client. Renewals never wait for the application's executors, or for the common pool. */
 public final class Threads implements Executor {
@@ -36,15 +38,18 @@ public final class Threads implements Executor {
   private final Timer timer = new Timer(daemons("conclave-timer-"));
   private final Timer deadlines = new Timer(daemons("conclave-timer-"));
   private final Background background = new Background(daemons("conclave-calls-"), pool);
+  private final Consumer<Runnable> execute = pool::execute;
 
   @Override
   public void execute(Runnable action) {
-    pool.execute(action);
+    Pinning.run(execute, action);
   }
 
   /** Cancelling the result interrupts the action. */
   public Future<?> start(Runnable action) {
-    return pool.submit(withCallersLoader(logging(action)));
+    FutureTask<Void> task = new FutureTask<>(withCallersLoader(logging(action)), null);
+    execute(task);
+    return task;
   }
 
   /** The action must not block, and is repeated if it throws. */
@@ -130,7 +135,7 @@ public final class Threads implements Executor {
 
   /** Takes the steps without a thread of their own. The future's continuations may block. */
   public <T> CompletableFuture<T> inBackground(Steps<T> steps) {
-    return background.start(steps);
+    return Pinning.call(Background::start, background, steps);
   }
 
   /** Each thread ends as soon as it is idle. */

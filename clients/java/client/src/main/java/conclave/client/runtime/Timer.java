@@ -7,6 +7,7 @@ import java.util.Comparator;
 import java.util.NavigableSet;
 import java.util.TreeSet;
 import java.util.concurrent.ThreadFactory;
+import java.util.function.Consumer;
 
 /**
  * Runs short actions on one thread, and repeats each until it has not thrown. So an action must not block, and may run more than once.
@@ -47,21 +48,24 @@ public final class Timer {
 
     /** Has the timer run the action in a moment. */
     public void runSoon() {
-      list(this);
+      Pinning.run(list, this);
     }
 
     /** Has the timer run the action as soon as no other alarm's time has come. */
     void runAtOnce() {
-      addReady(this);
+      Pinning.run(addReady, this);
     }
 
     /** Keeps the action from running at its time. It has no effect once that time has come. */
     public void cancel() {
-      remove(this);
+      Pinning.run(remove, this);
     }
   }
 
   private final ThreadFactory factory;
+  private final Consumer<Alarm> list = this::list;
+  private final Consumer<Alarm> addReady = this::addReady;
+  private final Consumer<Alarm> remove = this::remove;
   private final NavigableSet<Alarm> timed =
       new TreeSet<>(Comparator.<Alarm>comparingDouble(alarm -> alarm.at).thenComparingLong(alarm -> alarm.order));
   /** The alarms that are to run soon wait here until `listedAt`, so that one that keeps failing leaves time for the others. */
@@ -81,7 +85,11 @@ public final class Timer {
   }
 
   /** The deadline may be NEVER. */
-  synchronized Alarm at(double deadline, Runnable action) {
+  Alarm at(double deadline, Runnable action) {
+    return Pinning.call(this::add, deadline, action);
+  }
+
+  private synchronized Alarm add(double deadline, Runnable action) {
     if (!isStarted && !isClosed) {
       factory.newThread(this::run).start();
       isStarted = true;

@@ -37,9 +37,11 @@ class ClockTest {
 
   @Test
   void aPauseBetweenTheReadingsIsNoJump() {
+    long begunAt = monotonicMillis;
     pauseAfterWall = 2000;
-    assertEquals(2, clock.read(), 1e-3);
+    double read = clock.read();
+    assertEquals((monotonicMillis - begunAt) / 1e3, read, 1e-3);
     pauseAfterWall = 0;
-    assertEquals(2, clock.read(), 1e-3);
+    assertEquals(read, clock.read(), 1e-3);
   }
 }
