@@ -1,4 +1,7 @@
 """Locks and elections through the threaded interface."""
+import asyncio
+import contextlib
+import functools
 import gc
 import os
 import queue
@@ -255,3 +258,33 @@ def test_exit_waits_for_work_on_daemon_threads(site):
         leads.wait()"""
     assert run_python(program, {}) == "stopped\n"
     assert site.sessions() == []
+
+
+def test_a_decorator_never_runs_its_function_unlocked(site, client):
+    def generator():
+        yield len(site.claims("l"))
+
+    async def coroutine():
+        pass
+
+    async def async_generator():
+        yield
+
+    for function in (generator, coroutine, async_generator):
+        with pytest.raises(TypeError, match="after the block has ended"):
+            client.lock("l")(function)
+    for hidden in (lambda: coroutine(), contextlib.contextmanager(generator)):
+        with pytest.raises(TypeError, match="after the block has ended"):
+            client.lock("l")(hidden)()
+    assert client.lock("l")(functools.wraps(generator)(lambda: list(generator())))() == [1]
+
+
+def test_what_ends_elect_is_logged(client, caplog):
+    async def elect():
+        async with conclave.aio.connect() as other:
+            await other.elect("e", lambda _: 1 / 0)
+
+    for call in (lambda: client.elect("e", lambda _: 1 / 0), lambda: asyncio.run(elect())):
+        with pytest.raises(ZeroDivisionError):
+            call()
+    eventually(lambda: caplog.text.count("the election 'e': ZeroDivisionError") == 2)

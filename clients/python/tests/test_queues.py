@@ -175,3 +175,34 @@ def test_functions_that_compute_cause_a_warning_with_the_remedy(client):
         client, warned = conclave.connect(), []
         client.work("q", function, at_once=32)"""
     assert "setswitchinterval" in run_python(program, {}).splitlines()[0]
+
+
+@pytest.mark.parametrize("is_known", [True, False])
+def test_postpone_costs_an_attempt_only_at_an_older_server(client, caplog, monkeypatch, is_known):
+    if not is_known:
+        monkeypatch.setitem(conclave._session._PATHS, "postpone", "/v1/queue/unknown")
+        monkeypatch.setattr("conclave._cluster._NEWER_PATHS", ["/v1/queue/unknown"])
+    attempts, times = [], []
+
+    def function(task):
+        attempts.append(task.attempt)
+        times.append(time.monotonic())
+        if len(attempts) < 3:
+            raise conclave.Postpone(0.2)
+        client.drain()
+
+    client.enqueue("q", "")
+    client.work("q", function)
+    conclave._log.log.flush(LIMIT)
+    assert attempts == ([1, 1, 1] if is_known else [1, 2, 3]) and times[2] - times[0] >= 0.4
+    assert caplog.text.count("Postpone") == (0 if is_known else 1)
+
+
+def test_a_queue_says_why_its_tasks_wait(client):
+    client.create_queue("q", paused=True)
+    client.enqueue("q", "")
+    working = background(client.work, "q", print)
+    eventually(lambda: client.describe_queue("q").wait_reason == "PAUSED")
+    assert client.describe_queue("q").wait_message
+    client.drain()
+    working.result(LIMIT)

@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 import tomllib
+import unittest
 
 import pytest
 from support import LIMIT, ROOT, eventually, python_blocks, run_python
@@ -70,3 +71,38 @@ def test_the_fixtures_as_the_manual_uses_them(tmp_path):
     (tmp_path / "test_backup.py").write_text(python_blocks("docs/clients/python.md")[-1])
     subprocess.run([sys.executable, "-m", "pytest", "-p", plugin], cwd=tmp_path, check=True, timeout=LIMIT,
                    env={**os.environ, "PYTHONPATH": str(ROOT / "clients/python/src")})
+
+
+def test_the_applications_clients_are_pointed_at_it():
+    with Server() as real, Server() as server:
+        own = conclave.connect(real.endpoint, user="", cacert="", cluster_id="")
+        own.put("k", "real")
+        for _ in range(2):
+            with server.as_environment(), own:
+                own.put("k", "test")
+                assert run_python("import conclave; print(conclave.connect().get('k').value)", {}) == "b'test'\n"
+                assert real.connect().get("k").value == b"real"
+        with own:
+            assert own.get("k").value == b"real" and os.environ["CONCLAVE_USER"] == "of production"
+
+
+def test_a_running_server_is_used_and_left_alone(monkeypatch):
+    with Server() as running:
+        running.connect().put("k", "v")
+        monkeypatch.setenv("CONCLAVE_BINARY", "missing")
+        monkeypatch.setenv("CONCLAVE_TEST_ENDPOINTS", running.endpoint)
+        with Server() as server:
+            assert server.connect().get("k")
+            for impossible in (server.stop, lambda: Server("--flag")):
+                with pytest.raises(unittest.SkipTest, match="CONCLAVE_TEST_ENDPOINTS"):
+                    impossible()
+        assert running.connect().get("k")
+
+
+def test_it_is_found_among_the_scripts(monkeypatch, tmp_path):
+    (tmp_path / "conclave").symlink_to(os.path.abspath(os.environ["CONCLAVE_BINARY"]))
+    monkeypatch.delenv("CONCLAVE_BINARY")
+    monkeypatch.setenv("PATH", "/nowhere")
+    monkeypatch.setattr("sysconfig.get_path", {"scripts": str(tmp_path)}.get)
+    with Server() as server:
+        assert server.connect().get("k") is None

@@ -132,3 +132,9 @@ print(records.get().getMessage(), flush=True)
 os._exit(0)
 """
     assert "run out of file descriptors" in run_python(program, {})
+
+
+def test_a_watch_opens_within_the_timeout(site):
+    site.cluster.servers[0].kill()
+    with conclave.connect(timeout=0.3) as client, raises(conclave.NotApplied, "NO_SERVER", match="refused"), client.watch("k"):
+        pass

@@ -1,6 +1,7 @@
 """Pool and queue workers through the threaded interface."""
 import asyncio
 import concurrent.futures
+import contextvars
 import itertools
 import queue
 import threading
@@ -327,3 +328,26 @@ def test_a_signal_that_another_thread_receives_still_drains(client):
         client.work("q", lambda _: signal.pthread_kill(threading.get_ident(), signal.SIGTERM))
         print("drained")"""
     assert run_python(program, {}) == "drained\n"
+
+
+def test_a_thread_is_reused_with_a_fresh_context_unless_its_function_failed_or_is_late(client):
+    variable, threads, leaks, may_end = contextvars.ContextVar("variable", default=None), [], [], threading.Event()
+
+    def function(task):
+        threads.append(threading.current_thread())
+        leaks.append(variable.get())
+        variable.set("set")
+        if task.value == b"fail":
+            raise OSError
+        if task.value == b"hang":
+            may_end.wait(LIMIT)
+        if task.value == b"last":
+            client.drain()
+
+    client.create_queue("q", attempts=1)
+    for value in ("", "", "fail", "", "hang", "last"):
+        client.enqueue("q", value)
+    client.work("q", function, run_max=1)
+    assert [threads.index(thread) for thread in threads] == [0, 0, 0, 3, 3, 5] and not any(leaks)
+    may_end.set()
+    eventually(lambda: not any(thread.is_alive() for thread in threads))

@@ -19,7 +19,7 @@ from ._administration import (
 from ._claims import Leader
 from ._enqueue import Enqueued, NewTask
 from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected, Unknown
-from ._failures import DoNotRetry, RetryAfter
+from ._failures import DoNotRetry, Postpone, RetryAfter
 from ._groups import Member, View
 from ._handles import Guard
 from ._keys import KeyValue, Listing, TxnResult
@@ -29,10 +29,10 @@ from ._threads import Client, Held, Item, Membership, Task, connect
 from ._watches import Change
 
 __all__ = ["Change", "Client", "DoNotRetry", "Enqueued", "Error", "Guard", "Held", "Item", "ItemDescription", "KeyValue", "Leader",
-           "Listing", "Lost", "Member", "Membership", "NewTask", "NotAcquired", "NotApplied", "PoolDescription", "Purged",
+           "Listing", "Lost", "Member", "Membership", "NewTask", "NotAcquired", "NotApplied", "PoolDescription", "Postpone", "Purged",
            "QueueDescription", "QueueSettings", "Rejected", "Retried", "RetryAfter", "ScheduleDescription", "Service", "Task",
            "TaskDescription", "TxnResult", "Unknown", "View", "WorkerDescription", "WorkerTrouble", "aio", "connect"]
 
 # Tracebacks then show the names that a program can catch.
-for _kind in (DoNotRetry, Error, Lost, NotAcquired, NotApplied, Rejected, RetryAfter, Unknown):
+for _kind in (DoNotRetry, Error, Lost, NotAcquired, NotApplied, Postpone, Rejected, RetryAfter, Unknown):
     _kind.__module__ = __name__

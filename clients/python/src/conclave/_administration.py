@@ -127,7 +127,7 @@ def _pool_settings(delay: float | None, rejoin: float | None) -> Message:
 async def create_pool(engine: Engine, pool: str, *, shards: int = 0, delay: float = 0, rejoin: float = 0) -> bool:
     """Declares a pool, and returns whether it is new. 16 shards are the items 00 to 15, and those that are missing are created.
 
-    Raises Rejected (POOL_DIFFERS) if the pool has other settings, or shards whose names have another number of digits.
+    Raises Rejected (POOL_DIFFERS) if a setting that is not zero here differs, or the shards' names have another number of digits.
     """
     digits = len(str(checked_count("shards", shards, _limits.SHARDS_MAX, least=0) - 1))
     created = await _set(engine, "pool/create", {"name": checked_name(pool), "settings": _pool_settings(delay, rejoin)})
@@ -271,7 +271,9 @@ class QueueDescription:
     oldest: float  # how long the oldest waiting task has waited
     longest: TaskDescription | None  # the task that has been running longest
     settings: QueueSettings  # Those that were never set are absent.
-    set_aside: tuple[WorkerTrouble, ...] = ()  # Their last five attempts have failed, so they get no retries.
+    set_aside: tuple[WorkerTrouble, ...] = ()  # They have failed three times in a row, so they are the last choice.
+    wait_reason: str = ""  # why tasks wait although a worker has a free place, such as PAUSED or RATE
+    wait_message: str = ""  # the same, for people
 
 
 @dataclass(frozen=True)
@@ -332,13 +334,13 @@ def _queue_of(queue: Message) -> QueueDescription:
     return QueueDescription(queue["name"], int_field(queue, "waiting"), int_field(queue, "running"), int_field(queue, "later"),
                             int_field(queue, "dead"), int_field(queue, "workers"), seconds_field(queue, "oldest_ms"),
                             _task_of(queue["longest"]) if "longest" in queue else None, _settings_of(queue),
-                            _troubles_of(queue, "set_aside"))
+                            _troubles_of(queue, "set_aside"), queue.get("wait_reason", ""), queue.get("wait_message", ""))
 
 
 async def create_queue(engine: Engine, queue: str, **settings: Unpack[QueueSettings]) -> bool:
     """Declares a queue, and returns whether it is new. help(conclave.QueueSettings) lists the settings.
 
-    Raises Rejected (QUEUE_DIFFERS) if both the queue and this call have settings, and they differ.
+    Raises Rejected (QUEUE_DIFFERS) if the queue has settings, and one that this call names differs. Repeating it never pauses.
     """
     return not (await _set(engine, "queue/create", {"name": checked_name(queue), "settings": _wire_settings(settings)})).get("existed")
 

@@ -8,12 +8,14 @@ import contextlib
 import functools
 import inspect
 import weakref
-from collections.abc import Callable, Generator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
 
 P = ParamSpec("P")
 R = TypeVar("R")
 T = TypeVar("T")
+
+_UNFINISHED = (Coroutine, Generator, AsyncGenerator, contextlib.ContextDecorator, contextlib.AsyncContextDecorator)
 
 
 class _WatchedExit:
@@ -61,12 +63,27 @@ class Block(Generic[T]):
         __exit__ = _WatchedExit(__exit__)
 
     def __call__(self, function: Callable[P, R]) -> Callable[P, R]:
+        refusal = f"the body of {function!r} would run after the block has ended; use a `with` statement inside it instead"
+        if _runs_later(function):
+            raise TypeError(refusal)
+        # Another decorator may hide such a function, or may run it to its end. Only the result shows which.
+        unfinished = _UNFINISHED if _runs_later(inspect.unwrap(function)) else Coroutine
+
         @functools.wraps(function)
         def in_block(*arguments: P.args, **options: P.kwargs) -> R:
             with Block(self._start):
-                return function(*arguments, **options)
+                result = function(*arguments, **options)
+            if isinstance(result, Coroutine):
+                result.close()
+            if isinstance(result, unfinished):
+                raise TypeError(refusal)
+            return result
 
         return in_block
+
+
+def _runs_later(function: object) -> bool:
+    return inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
 
 
 def as_block(function: Callable[P, Generator[T, None, None]]) -> Callable[P, Block[T]]:

@@ -30,9 +30,9 @@ TXN_PATH = "/v3/kv/txn"
 
 _ANSWER_TOO_LARGE = "APPLIED_BUT_ANSWER_TOO_LARGE"
 _WATCH_REFUSALS = {"PermissionDenied": "PERMISSION_DENIED", "Unauthenticated": "UNAUTHENTICATED", "ResourceExhausted": "OVERLOADED"}
-# These came with feature level 6. A server that lacks them keeps the cluster below that level, so no other one would help.
+# These came with feature level 6 or later. A server that lacks one keeps the cluster below its level, so no other would help.
 _NEWER_PATHS = ("/v1/pool/update", "/v1/pool/retry", "/v1/pool/tune",
-                *(f"/v1/queue/{call}" for call in ("enqueue_many", "create", "update", "task", "cancel", "purge")))
+                *(f"/v1/queue/{call}" for call in ("enqueue_many", "create", "update", "task", "cancel", "purge", "postpone")))
 
 
 class Cluster:

@@ -6,7 +6,7 @@ import os
 import weakref
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Protocol, TypeVar
+from typing import ClassVar, Protocol, TypeVar
 
 from . import _reasons
 from ._cluster import Cluster
@@ -130,15 +130,27 @@ class Engine:
 class EngineHandle:
     """Gives each process its own engine, and closes it when the client is garbage collected."""
 
+    # A test's fixture sets this, to give each handle that is not pinned a stand-in for the test's server.
+    redirect: ClassVar[Callable[["EngineHandle"], "EngineHandle"] | None] = None
+
     def __init__(self, options: Options) -> None:
-        self._options = options
+        self.options = options
+        self.is_pinned = False
         self._engines: dict[int, Engine] = {}
 
+    def pinned(self) -> "EngineHandle":
+        """Returns a handle that stays with the present cluster when a fixture begins or ends."""
+        handle = EngineHandle.redirect(self) if EngineHandle.redirect else self
+        handle.is_pinned = True
+        return handle
+
     def get(self) -> Engine:
+        if (redirect := EngineHandle.redirect) and not self.is_pinned:
+            return redirect(self).get()
         pid = os.getpid()
         if pid not in self._engines:
             io_loop()  # A finalizer or exit handler may be unable to start the thread.
-            engine = self._engines.setdefault(pid, Engine(self._options))
+            engine = self._engines.setdefault(pid, Engine(self.options))
             weakref.finalize(self, _start_closing, engine).atexit = False
         return self._engines[pid]
 
@@ -183,7 +195,7 @@ def logging_errors(activity: str) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        log.error("Conclave: cannot %s: %s", activity, error)
+        log.error("Conclave: cannot %s: %s", activity, error if isinstance(error, Error) else repr(error))
         raise
 
 

@@ -21,6 +21,15 @@ class RetryAfter(Exception):
         return self.why or f"{self.seconds} seconds"
 
 
+class Postpone(Exception):
+    """Raise this in a task's function to have the task run again after a delay. That is no failure, and costs no attempt."""
+
+    def __init__(self, seconds: float) -> None:
+        super().__init__(seconds)
+        checked_milliseconds("the delay of Postpone", seconds, _limits.TASK_DELAY_MAX)
+        self.seconds = seconds
+
+
 class DoNotRetry(Exception):
     """Raise this in a task's function to move the task to the queue QUEUE.dead at once."""
 
@@ -28,16 +37,21 @@ class DoNotRetry(Exception):
 def report_of(failure: BaseException) -> Message:
     """Returns the fields of the operation Failed."""
     report: Message = {"error": shorten("".join(traceback.format_exception_only(failure)).strip(), _limits.TASK_ERROR_BYTES_MAX)}
-    # A task group wraps what its tasks raise.
-    while isinstance(failure, BaseExceptionGroup) and len(failure.exceptions) == 1:
-        failure = failure.exceptions[0]
-    if isinstance(failure, RetryAfter):
+    failure = unwrapped(failure)
+    if isinstance(failure, RetryAfter | Postpone):
         report["retry_after_ms"] = checked_milliseconds("the delay of RetryAfter", failure.seconds, _limits.TASK_DELAY_MAX)
     elif isinstance(failure, DoNotRetry):
         report["do_not_retry"] = True
     elif any(_is_refusal(each) for each in _related(failure, with_context=False)):
         report["was_refused"] = True
     return report
+
+
+def unwrapped(failure: BaseException) -> BaseException:
+    """A task group wraps what its tasks raise."""
+    while isinstance(failure, BaseExceptionGroup) and len(failure.exceptions) == 1:
+        failure = failure.exceptions[0]
+    return failure
 
 
 def release_frames(failure: BaseException) -> None:

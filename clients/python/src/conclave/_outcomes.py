@@ -5,7 +5,7 @@ function ran, and the IO thread gets only plain data.
 """
 from dataclasses import dataclass
 
-from ._failures import DoNotRetry, RetryAfter, release_frames, report_of
+from ._failures import DoNotRetry, Postpone, RetryAfter, release_frames, report_of, unwrapped
 from ._grant import Grant
 from ._log import log
 from ._wire import Message
@@ -17,6 +17,8 @@ class Outcome:
     was_interrupted: bool = False
     # The fields of the operation Failed.
     failure: Message | None = None
+    # The failure is then reported only to a cluster that cannot postpone.
+    is_postponed: bool = False
 
 
 INTERRUPTED = Outcome(was_interrupted=True)
@@ -35,6 +37,9 @@ def outcome_of(key: str, grant: Grant, error: BaseException | None) -> Outcome:
         release_frames(error)
         return INTERRUPTED
     failure = report_of(error)
+    if grant.task_key and isinstance(unwrapped(error), Postpone):
+        release_frames(error)
+        return Outcome(failure=failure, is_postponed=True)
     if isinstance(error, RetryAfter | DoNotRetry):
         log.warning("Conclave: the work on %r has failed: %s", key, failure["error"].removeprefix("conclave."))
         release_frames(error)

@@ -9,7 +9,7 @@ from .testing import Server
 
 @pytest.fixture
 def conclave_server() -> Iterator[Server]:
-    """An empty Conclave server for one test."""
+    """An empty Conclave server for one test, or the running one that CONCLAVE_TEST_ENDPOINTS names."""
     with Server() as server:
         yield server
 
@@ -18,3 +18,10 @@ def conclave_server() -> Iterator[Server]:
 def conclave_client(conclave_server: Server) -> Client:
     """A client of `conclave_server`, which is closed when the test ends."""
     return conclave_server.connect()
+
+
+@pytest.fixture
+def conclave_environment(conclave_server: Server) -> Iterator[Server]:
+    """Points the application's own clients and services at `conclave_server`, even those that were made on import."""
+    with conclave_server.as_environment():
+        yield conclave_server

@@ -24,6 +24,8 @@ class Run:
         # Leaders have a client of their own, so that they resign at once while the workers still drain.
         self.workers, self.leaders = connect(), connect()
         self.declarer = declarer
+        for client in (self.workers, self.leaders, declarer):
+            client._engine = client._engine.pinned()
         # Makes a long call of `workers` or `leaders`, on a new thread or on the application's event loop.
         self.call = call
         self.error: BaseException | None = None

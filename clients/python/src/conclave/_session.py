@@ -26,7 +26,7 @@ TIMER_INTERVAL_MAX = 1.0
 
 _SERVICES = {"session": ("open", "keep_alive", "close", "cancel"), "lock": ("acquire", "release"), "election": ("campaign", "resign"),
              "group": ("join", "update", "leave"), "pool": ("serve", "stop_serving", "give_back"),
-             "queue": ("consume", "done", "failed", "enqueue", "enqueue_many")}
+             "queue": ("consume", "done", "failed", "postpone", "enqueue", "enqueue_many")}
 _PATHS = {kind: f"/v1/{service}/{kind}" for service, kinds in _SERVICES.items() for kind in kinds}
 _LOSS_MESSAGES = {"FORCED": "it was released by force", "REPLACED": "another session has taken the name"}
 

@@ -188,21 +188,22 @@ class Client:
 
     def elect(self, name: str, lead: Callable[[Held], object], *, value: Value = b"", priority: int = 0, ride_out: bool = False) -> None:
         """Calls `lead` on this thread for each term that the client wins, until close() or until `lead` raises."""
-        _check_function(lead)
         engine = self._engine.get()
-        while not engine.is_closed and not engine.is_inherited:
-            candidacy = Candidacy(engine, name, value=value, priority=priority, ride_out=ride_out)
-            try:
+        with logging_errors(f"go on in the election {name!r}"):
+            _check_function(lead)
+            while not engine.is_closed and not engine.is_inherited:
+                candidacy = Candidacy(engine, name, value=value, priority=priority, ride_out=ride_out)
                 try:
-                    if grant := _run(candidacy.win()):
-                        with candidacy.suppress_own_loss():
-                            _call(lead, Held(grant), grant)
-                finally:
-                    candidacy.start_release().result()
-            except BaseException:
-                candidacy.start_release()
-                raise
-            time.sleep(TERM_PAUSE)
+                    try:
+                        if grant := _run(candidacy.win()):
+                            with candidacy.suppress_own_loss():
+                                _call(lead, Held(grant), grant)
+                    finally:
+                        candidacy.start_release().result()
+                except BaseException:
+                    candidacy.start_release()
+                    raise
+                time.sleep(TERM_PAUSE)
 
     def leader(self, name: str) -> Leader | None:
         """Returns the current leader of an election."""
@@ -427,7 +428,8 @@ def _in_threads(function: Callable[[T], object], wrap: Callable[[Work], T]) -> I
     def conclude(work: Work, error: BaseException | None) -> tuple[Outcome, bool]:
         if work.grant.is_inherited:
             exit_child(error)
-        return outcome_of(work.key, work.grant, error), error is None and not work.grant.has_timed_out
+        outcome = outcome_of(work.key, work.grant, error)
+        return outcome, (error is None or outcome.is_postponed) and not work.grant.has_timed_out
 
     with contextlib.closing(WorkerThreads(run)) as threads:
         yield threads.start

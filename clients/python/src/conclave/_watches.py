@@ -2,6 +2,7 @@
 
 Each stream begins with a linearizable read at its server. So that server is behind nothing that an earlier one has reported.
 """
+import asyncio
 import json
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass
@@ -10,7 +11,7 @@ from typing import Any
 from ._batches import Server
 from ._claims import Leader, leader_in
 from ._engine import Engine
-from ._errors import Rejected, closed_error
+from ._errors import NotApplied, Rejected, closed_error
 from ._following import Feed
 from ._http import NoAnswer
 from ._keys import RANGE_PATH, range_of_prefix
@@ -44,8 +45,12 @@ class KeyWatch(Feed[Change]):
         self._is_established = False
 
     async def establish(self) -> None:
-        if not await self._wait_until(lambda: self._is_established):
-            raise closed_error()
+        try:
+            async with asyncio.timeout(self._engine.options.timeout):
+                if not await self._wait_until(lambda: self._is_established):
+                    raise closed_error()
+        except TimeoutError:
+            raise NotApplied(self._failover.reason(), f"cannot open the watch: {self._failover.trouble()}") from None
 
     def _start_over(self) -> bool:
         return False

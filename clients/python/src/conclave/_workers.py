@@ -106,7 +106,7 @@ class Worker(abc.ABC):
         """Asks for no more work."""
 
     @abc.abstractmethod
-    def _report_of(self, job: Job, failure: Message | None) -> tuple[str, Message]:
+    def _report_of(self, job: Job, outcome: Outcome) -> tuple[str, Message]:
         """Returns the operation that ends a job whose function has returned or failed by itself."""
 
     @abc.abstractmethod
@@ -119,6 +119,9 @@ class Worker(abc.ABC):
 
     def _give_back(self, job: Job) -> tuple[str, Message]:
         return "give_back", {"pool": job.id.source, "item": job.id.name, "token": job.id.token}
+
+    def _send(self, session: Session, kind: str, body: Message) -> asyncio.Future[Ended]:
+        return session.start(session.operations.submit(kind, body))
 
     def _grant_of(self, job: Job) -> Grant:
         return Grant(job.session.core, job.id.name, job.id.token, f"/.conclave/owned/{job.key}", self._ride_out)
@@ -196,7 +199,7 @@ class Worker(abc.ABC):
                     self._slots.release()
             else:
                 report = self._give_back(job)
-            reported = job.session.start(job.session.operations.submit(*report))
+            reported = self._send(job.session, *report)
             reported.add_done_callback(on_reported)
             await job.session.patience.wait_for(reported)
         except Exception as error:
@@ -227,7 +230,7 @@ class Worker(abc.ABC):
             started.cancel()
         del session.grants[job]
         grant.lose("RELEASED", "its function has ended")
-        return self._give_back(job) if outcome.was_interrupted else self._report_of(job, outcome.failure)
+        return self._give_back(job) if outcome.was_interrupted else self._report_of(job, outcome)
 
     async def _outcome_of(self, job: Job, grant: Grant, result: asyncio.Future[Outcome]) -> Outcome:
         if self._run_max is None:
@@ -315,8 +318,8 @@ class PoolWorker(Worker):
         except Error:
             self.stop()
 
-    def _report_of(self, job: Job, failure: Message | None) -> tuple[str, Message]:
-        if failure is None and not job.is_called_off:
+    def _report_of(self, job: Job, outcome: Outcome) -> tuple[str, Message]:
+        if outcome.failure is None and not job.is_called_off:
             log.warning("Conclave: the function for %r returned while it still owned the item, so the item is given back", job.key)
         return self._give_back(job)
 
@@ -359,6 +362,7 @@ class QueueWorker(Worker):
         self._prefetcher = Prefetcher(engine, self._consume)
         # The order of several queues, or of a single function's tasks, would suffer.
         self._prefetches = len(names) == 1 and at_once > 1
+        self._has_warned_of_postpone = False
 
     async def _register(self, session: Session) -> None:
         ended = await session.start(session.operations.submit("consume", self._consume))
@@ -381,12 +385,25 @@ class QueueWorker(Worker):
         grant.task_key = job.key
         return grant
 
-    def _report_of(self, job: Job, failure: Message | None) -> tuple[str, Message]:
+    def _report_of(self, job: Job, outcome: Outcome) -> tuple[str, Message]:
         task = {"queue": job.id.source, "task": job.id.name, "token": job.id.token}
-        if failure is None:
+        if outcome.failure is None:
             self._prefetcher.on_done(job.session)
             return "done", task
-        return "failed", task | failure
+        return "postpone" if outcome.is_postponed else "failed", task | outcome.failure
+
+    def _send(self, session: Session, kind: str, body: Message) -> asyncio.Future[Ended]:
+        return spawn(self._postpone(session, body)) if kind == "postpone" else super()._send(session, kind, body)
+
+    async def _postpone(self, session: Session, failed: Message) -> Ended:
+        task = {field: failed[field] for field in ("queue", "task", "token")}
+        ended = await super()._send(session, "postpone", task | {"delay_ms": failed["retry_after_ms"]})
+        if ended.reason != "NOT_YET":
+            return ended
+        if not self._has_warned_of_postpone:
+            self._has_warned_of_postpone = True
+            log.warning("Conclave: Postpone costs an attempt, as RetryAfter does, until the cluster is upgraded: %s", ended.message)
+        return await super()._send(session, "failed", failed)
 
     def _on_value(self, job: Job, item: Message) -> None:
         """The function may have put its task again itself, so it is not disturbed. Its guard fails from now on."""

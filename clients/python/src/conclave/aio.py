@@ -4,6 +4,7 @@ Sessions are renewed on the library's own thread, so a busy event loop loses not
 """
 import asyncio
 import contextlib
+import contextvars
 import functools
 import inspect
 import math
@@ -29,7 +30,7 @@ from ._closed_loops import closed_loops
 from ._engine import Engine, EngineHandle, logging_errors
 from ._enqueue import Batch, Enqueued, NewTask
 from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected, Unknown
-from ._failures import DoNotRetry, RetryAfter
+from ._failures import DoNotRetry, Postpone, RetryAfter
 from ._following import Feed
 from ._grant import Grant
 from ._groups import GroupWatch, Member, Registration, View
@@ -49,9 +50,9 @@ from ._wire import Key, Value, checked_seconds, encode
 from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_workers
 
 __all__ = ["Change", "Client", "DoNotRetry", "Enqueued", "Error", "Guard", "Held", "Item", "ItemDescription", "KeyValue", "Leader",
-           "Listing", "Lost", "Member", "Membership", "NewTask", "NotAcquired", "NotApplied", "PoolDescription", "Purged",
+           "Listing", "Lost", "Member", "Membership", "NewTask", "NotAcquired", "NotApplied", "PoolDescription", "Postpone", "Purged",
            "QueueDescription", "QueueSettings", "Rejected", "Retried", "RetryAfter", "ScheduleDescription", "Service", "Task",
-           "TaskDescription", "TxnResult", "Unknown", "View", "WorkerDescription", "WorkerTrouble", "connect"]
+           "TaskDescription", "TxnResult", "Unknown", "View", "WorkerDescription", "WorkerTrouble", "connect", "to_thread"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -191,16 +192,17 @@ class Client:
                     ride_out: bool = False) -> None:
         """Awaits `lead` for each term that the client wins, until close() or until `lead` raises."""
         engine = self._engine.get()
-        while not engine.is_closed and not engine.is_inherited:
-            candidacy = Candidacy(engine, name, value=value, priority=priority, ride_out=ride_out)
-            try:
-                with closed_loops.guarding(candidacy.start_release):
-                    if grant := await _run(candidacy.win()):
-                        with candidacy.suppress_own_loss():
-                            await _call(lead, Held(grant), grant)
-            finally:
-                await _result_of(candidacy.start_release())
-            await asyncio.sleep(TERM_PAUSE)
+        with logging_errors(f"go on in the election {name!r}"):
+            while not engine.is_closed and not engine.is_inherited:
+                candidacy = Candidacy(engine, name, value=value, priority=priority, ride_out=ride_out)
+                try:
+                    with closed_loops.guarding(candidacy.start_release):
+                        if grant := await _run(candidacy.win()):
+                            with candidacy.suppress_own_loss():
+                                await _call(lead, Held(grant), grant)
+                finally:
+                    await _result_of(candidacy.start_release())
+                await asyncio.sleep(TERM_PAUSE)
 
     async def leader(self, name: str) -> Leader | None:
         return await _run(read_leader(self._engine.get(), name))
@@ -322,6 +324,26 @@ class Client:
 def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client:
     """Returns a client, which connects on first use. This needs no `await` and no running event loop."""
     return Client(endpoints, **options)
+
+
+async def to_thread(function: Callable[P, T], /, *arguments: P.args, **options: P.kwargs) -> T:
+    """Is like asyncio.to_thread(), but a cancellation waits for the thread. So nothing is released while the function still works."""
+    cancellation: asyncio.CancelledError | None = None
+
+    def call() -> T:
+        if cancellation:
+            raise Lost("CANCELLED", "the call was cancelled while it waited for a thread")
+        return function(*arguments, **options)
+
+    work = asyncio.get_running_loop().run_in_executor(None, contextvars.copy_context().run, call)
+    while not work.done():
+        try:
+            await asyncio.wait([work])
+        except asyncio.CancelledError as error:
+            cancellation = error
+    if cancellation:
+        raise cancellation from work.exception()
+    return work.result()
 
 
 async def _run(coroutine: Coroutine[Any, Any, T]) -> T:

@@ -3,19 +3,28 @@
     with conclave.testing.Server() as server:
         client = server.connect()
 
-The server is the program that CONCLAVE_BINARY names, or else `conclave` on the PATH. It listens on free ports of loopback, and keeps
-36 MiB in the directory for temporary files. Under pytest, ask for the fixture `conclave_client` or `conclave_server` instead.
+The server is the program that CONCLAVE_BINARY names, or else `conclave` on the PATH or among this Python's scripts. It listens on free
+ports of loopback, and keeps 36 MiB in the directory for temporary files. Under pytest, ask for the fixture `conclave_client`,
+`conclave_server` or `conclave_environment` instead.
+
+Where the server cannot run, CONCLAVE_TEST_ENDPOINTS names one that is running, as in a container. That one is never cleared or stopped.
 """
 import contextlib
+import dataclasses
 import os
 import pathlib
 import shutil
 import subprocess
 import sys
+import sysconfig
+import unittest.mock
+from collections.abc import Iterator
 from typing import Self, Unpack
 
 from . import aio
-from ._options import Arguments
+from ._engine import EXIT_TIMEOUT, EngineHandle
+from ._options import Arguments, read_options
+from ._runtime import submit
 from ._threads import Client
 
 __all__ = ["Server"]
@@ -27,12 +36,20 @@ class Server:
     """A cluster of one, which is ready when this returns. The flags are further ones of `conclave start`."""
 
     def __init__(self, *flags: str) -> None:
-        wanted = os.environ.get("CONCLAVE_BINARY") or "conclave"
-        binary = shutil.which(wanted)
-        if not binary:
-            raise FileNotFoundError(f"there is no program {wanted!r}: install conclave, or set CONCLAVE_BINARY")
         self._pid = os.getpid()
         self._clients = contextlib.ExitStack()
+        self.endpoint = os.environ.get("CONCLAVE_TEST_ENDPOINTS", "").strip()
+        self._is_borrowed = bool(self.endpoint)
+        if not self._is_borrowed:
+            self._start(flags)
+        elif flags:
+            raise unittest.SkipTest("the server of CONCLAVE_TEST_ENDPOINTS cannot be given flags")
+
+    def _start(self, flags: tuple[str, ...]) -> None:
+        wanted = os.environ.get("CONCLAVE_BINARY") or "conclave"
+        binary = shutil.which(wanted) or shutil.which(wanted, path=sysconfig.get_path("scripts"))
+        if not binary:
+            raise FileNotFoundError(f"there is no program {wanted!r}: install conclave, or set CONCLAVE_BINARY or CONCLAVE_TEST_ENDPOINTS")
         # The server would take these for flags.
         environment = {name: value for name, value in os.environ.items() if not name.startswith("CONCLAVE_")}
         # Older servers ignore this variable, but would refuse its flag.
@@ -54,18 +71,50 @@ class Server:
         try:
             self._clients.close()
         finally:
-            self.stop()
+            if not self._is_borrowed:
+                self.stop()
 
     def connect(self, **options: Unpack[Arguments]) -> Client:
         """Returns a client of this server, whatever the environment says. The end of the `with` block closes it."""
-        return self._clients.enter_context(Client(self.endpoint, **(_NO_ENVIRONMENT | options)))
+        client = Client(self.endpoint, **(_NO_ENVIRONMENT | options))
+        client._engine.is_pinned = True
+        return self._clients.enter_context(client)
 
     def connect_async(self, **options: Unpack[Arguments]) -> aio.Client:
         """Returns a client for asyncio. Use it in `async with`."""
-        return aio.Client(self.endpoint, **(_NO_ENVIRONMENT | options))
+        client = aio.Client(self.endpoint, **(_NO_ENVIRONMENT | options))
+        client._engine.is_pinned = True
+        return client
+
+    @contextlib.contextmanager
+    def as_environment(self) -> Iterator[Self]:
+        """Points the application's clients and services at this server for a `with` block, and the variables for child processes too.
+
+        That includes a client that a module made earlier, with any endpoints. What it has begun in the block is closed at the end.
+        """
+        options = read_options(self.endpoint, _NO_ENVIRONMENT)
+        stand_ins: dict[EngineHandle, EngineHandle] = {}
+
+        def redirect(handle: EngineHandle) -> EngineHandle:
+            stand_in = EngineHandle(dataclasses.replace(options, ttl=handle.options.ttl, timeout=handle.options.timeout))
+            stand_in.is_pinned = True
+            return stand_ins.setdefault(handle, stand_in)
+
+        with unittest.mock.patch.dict(os.environ), unittest.mock.patch.object(EngineHandle, "redirect", redirect):
+            for name in (*_NO_ENVIRONMENT, "password_file"):
+                os.environ.pop(f"CONCLAVE_{name.upper()}", None)
+            os.environ.update(CONCLAVE_ENDPOINTS=self.endpoint, CONCLAVE_LEARN_ADDRESSES="off")
+            try:
+                yield self
+            finally:
+                # Work that went on would make its next call to the real cluster.
+                for closed in [submit(each.get().close_and_wait_for_work()) for each in list(stand_ins.values())]:
+                    closed.wait(EXIT_TIMEOUT)
 
     def stop(self) -> None:
         """Kills the server and deletes its files. A test may call it early, to see what its code does in an outage."""
+        if self._is_borrowed:
+            raise unittest.SkipTest("the server of CONCLAVE_TEST_ENDPOINTS cannot be stopped")
         if self._keeper.returncode is None and os.getpid() == self._pid:
             # Closing the pipe would not do, since a forked child may have it open too.
             self._keeper.communicate(b"\n")

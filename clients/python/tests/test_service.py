@@ -1,0 +1,219 @@
+"""The service's stops and failures. tests/service takes whole processes through a deploy."""
+import asyncio
+import contextlib
+import os
+import queue
+import signal
+import sys
+import threading
+import time
+
+import pytest
+from support import LIMIT, ROOT, background, eventually, raises
+
+import conclave
+from harness.child import Child
+
+YEARLY = "0 3 1 1 *"
+
+
+def program(text):
+    return Child([sys.executable, "-uc", f"import asyncio, multiprocessing, time, conclave\n{text}"],
+                 env=os.environ | {"PYTHONPATH": str(ROOT / "clients/python/src")})
+
+
+def test_it_starts_again_with_the_hook_around_each_function(client):
+    seen, inside = set(), threading.local()
+
+    @contextlib.contextmanager
+    def around(work):
+        inside.work = work
+        yield
+
+    service = conclave.Service(around=around)
+
+    @service.work("q")
+    @service.serve("p", shards=1)
+    @service.lead("e")
+    def function(work):
+        seen.add((type(work), inside.work is work))
+        work.wait(0 if isinstance(work, conclave.Task) else None)
+
+    handler = signal.getsignal(signal.SIGTERM)
+    for _ in range(2):
+        seen.clear()
+        service.client.enqueue("q", "")
+        with service:
+            eventually(lambda: seen == {(conclave.Task, True), (conclave.Item, True), (conclave.Held, True)})
+            assert service.is_healthy and signal.getsignal(signal.SIGTERM) == handler
+        assert not service.is_healthy and service.error is None and client.leader("e") is None
+
+
+def test_a_stop_keeps_to_its_grace_and_releases_nothing_that_runs(client, caplog):
+    service, begun, may_end = conclave.Service(grace=1), queue.Queue(), threading.Event()
+    service.work("polite")(lambda task: begun.put(0) or task.wait())
+    for register in (service.work("deaf"), service.lead("e")):
+        register(lambda _: begun.put(0) or may_end.wait(LIMIT))
+    for name in ("polite", "deaf"):
+        client.enqueue(name, "", name="t")
+    with service:
+        for _ in range(3):
+            begun.get(timeout=LIMIT)
+        stopped_at = time.monotonic()
+    assert 1 <= time.monotonic() - stopped_at < 5
+    eventually(lambda: client.describe_task("polite", "t").state == "WAITING" and "the queue 'deaf' and the election 'e'" in caplog.text)
+    assert client.describe_task("polite", "t").attempts == 0
+    assert client.describe_task("deaf", "t").state == "RUNNING" and client.leader("e")
+    may_end.set()
+    eventually(lambda: not client.queue_tasks("deaf") and not client.leader("e"))
+
+
+def test_a_leader_resigns_while_the_tasks_finish(client):
+    service, has_begun, may_end = conclave.Service(grace=10 * LIMIT), threading.Event(), threading.Event()
+    service.work("q")(lambda task: has_begun.set() or (may_end.wait(LIMIT) and task.check()))
+    service.lead("e")(lambda term: term.wait())
+    client.enqueue("q", "")
+    service.start()
+    eventually(lambda: has_begun.is_set() and client.leader("e"))
+    stopping = background(service.stop)
+    eventually(lambda: not client.leader("e"))
+    assert not stopping.done()
+    may_end.set()
+    stopping.result(LIMIT)
+    assert not client.queue_tasks("q")
+
+
+@pytest.mark.parametrize("site", ["secured"], indirect=True)
+def test_a_refusal_ends_the_whole_service(client, caplog):
+    for verb, *more in (("work",), ("serve",), ("lead",), ("cron", YEARLY)):
+        service = conclave.Service()
+        service.lead("allowed")(lambda term: term.wait())
+        getattr(service, verb)("zone", *more)(print)
+        with raises(conclave.Rejected, "PERMISSION_DENIED"):
+            service.run()
+        assert not service.is_healthy and service.error and not client.leader("allowed")
+    eventually(lambda: caplog.text.count("the service ends") >= 4)
+
+
+def test_a_bad_cron_line_ends_its_copy_while_the_old_release_runs(client):
+    old, new = conclave.Service(), conclave.Service()
+    old.cron("report", YEARLY)(print)
+    new.cron("report", "61 * * * *")(print)
+    with old:
+        eventually(lambda: client.leader("report.declarer"))
+        with pytest.raises(conclave.Rejected, match="61"), new:
+            eventually(lambda: not new.is_healthy)
+
+
+def test_a_pool_that_differs_still_gets_its_shards(client, caplog):
+    client.create_pool("p", shards=2, rejoin=5)
+    service, served = conclave.Service(), set()
+    service.serve("p", shards=4, rejoin=1)(lambda item: served.add(item.name) or item.wait())
+    with service:
+        eventually(lambda: len(served) == 4 and "POOL_DIFFERS" in caplog.text)
+    assert client.describe_pool("p").rejoin == 5
+
+
+def test_it_stops_in_the_outage_in_which_it_started(site, caplog):
+    site.cluster.servers[0].kill()
+    service = conclave.Service(grace=LIMIT)
+    for register in (service.work("q"), service.serve("p"), service.lead("e"), service.cron("c", YEARLY)):
+        register(print)
+    with service:
+        eventually(lambda: "still trying" in caplog.text)
+        assert service.is_healthy
+        stopped_at = time.monotonic()
+    assert time.monotonic() - stopped_at < 5
+
+
+def test_an_async_leader_outlasts_its_errors_and_can_stop_the_service(site, monkeypatch, caplog):
+    monkeypatch.setattr("conclave._service.LEADER_PAUSE_MIN", 0.01)
+    errors = [OSError("down"), asyncio.CancelledError(), SystemExit(), conclave.Rejected("NO_QUEUE", "its own call")]
+    tokens = set()
+
+    @contextlib.asynccontextmanager
+    async def around(term):
+        tokens.add(term.token)
+        yield
+
+    service = conclave.aio.Service(around=around)
+
+    @service.lead("e")
+    async def lead(_):
+        if errors:
+            raise errors.pop()
+        await service.stop()
+
+    asyncio.run(service.run())
+    assert len(tokens) == 5
+    eventually(lambda: caplog.text.count("the leader of 'e' has failed") == 4)
+
+
+def test_mistakes_are_named(site):
+    service = conclave.Service()
+    with pytest.raises(RuntimeError, match="nothing to do"):
+        service.start()
+    with pytest.raises(TypeError, match="no setting 'atempts'"):
+        service.work("q", atempts=1)
+    with pytest.raises(TypeError, match="a name must be a str"):
+        service.work(print)
+    with pytest.raises(TypeError, match="ordinary function"):
+        service.work("q")(asyncio.sleep)
+    with pytest.raises(TypeError, match="async function"):
+        conclave.aio.Service().work("q")(print)
+    service.work("q")(print)
+    with pytest.raises(ValueError, match="already has"):
+        service.cron("q", YEARLY)(print)
+    with pytest.raises(RuntimeError, match="main thread"):
+        background(service.run).result(LIMIT)
+    with service:
+        with pytest.raises(RuntimeError, match="already running"):
+            service.start()
+        with pytest.raises(RuntimeError, match="too late"):
+            service.lead("e")(print)
+
+
+@pytest.mark.parametrize("step", ["hang()", "await conclave.aio.to_thread(hang)"])
+def test_run_ends_the_process_when_the_grace_is_over(client, step):
+    with program(f"""
+def hang():
+    print("leading")
+    time.sleep(600)
+service = conclave.aio.Service(grace=0.5, ttl=60)
+@service.lead("e")
+async def lead(term):
+    {step}
+asyncio.run(service.run())""") as child:
+        child.wait_for("leading")
+        assert child.stop() == 1 and "the grace of 0.5 s is over" in child.output() and client.leader("e")
+
+
+def test_a_child_can_be_terminated_and_a_second_signal_ends_the_process(site):
+    with program("""
+service = conclave.Service(grace=600)
+@service.lead("e")
+def lead(term):
+    child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[60])
+    child.start()
+    child.terminate()
+    child.join()
+    print("child", child.exitcode)
+    term.wait()
+    print("told to stop")
+    time.sleep(600)
+service.run()""") as child:
+        child.wait_for("child -15")
+        child.signal(signal.SIGINT)
+        child.wait_for("told to stop")
+        assert child.stop() == 143
+
+
+def test_a_started_service_drains_at_exit(client):
+    client.enqueue("q", "")
+    with program("""
+service, begun = conclave.Service(), []
+service.work("q")(lambda task: begun.append(0) or task.wait(0.5))
+service.start()
+while not begun:
+    time.sleep(0.01)""") as child:
+        assert child.wait() == 0 and not client.queue_tasks("q")
