@@ -107,7 +107,10 @@ class MoveRun final : private env::Clock {
       reachable_.at(late.side)->call(random_.below(Region::kVoters), late.call.path, late.call.request, true);
       return true;
     });
-    for (std::optional<Region>& region : regions_) region->step();
+    for (std::optional<Region>& region : regions_) {
+      region->step();
+      check_.violate(region->idle_worker_violation());
+    }
     check_.check_states({&state(0), &state(1)});
     for (size_t side = 0; side < reachable_.size(); ++side) {
       if (Region* const region = reachable_.at(side))

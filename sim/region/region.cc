@@ -141,6 +141,7 @@ void Region::start(Server& server) {
 }
 
 void Region::crash(size_t server) {
+  idle_workers_.excuse_until(clock_.now());
   std::erase_if(calls_, [server](const std::shared_ptr<RegionCall>& call) {
     if (call->server_ != server) return false;
     call->cancel();
@@ -162,6 +163,7 @@ Region::~Region() {
 
 void Region::step() {
   const Instant now = clock_.now();
+  idle_workers_.look(now, keyspace::KeyspaceView(newest_keyspace()));
   for (const Frame& frame : std::exchange(frames_, {})) {
     if (now < std::max(servers_[frame.from]->cut_off_until, servers_[frame.to]->cut_off_until)) continue;
     servers_[frame.to]->replica->on_frame(now, member_of(frame.from), frame.bytes);
@@ -205,6 +207,7 @@ std::optional<std::string> Region::find_disagreement(size_t server) {
 
 void Region::cut_off(size_t server, Instant until) {
   servers_[server]->cut_off_until = until;
+  idle_workers_.excuse_until(until);
 }
 
 std::shared_ptr<RegionCall> Region::open(size_t server, std::string_view path, bool is_root) {

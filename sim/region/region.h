@@ -12,6 +12,7 @@
 #include "env/clock.h"
 #include "keyspace/keyspace.h"
 #include "net/server.h"
+#include "sim/region/idle_worker_check.h"
 
 namespace conclave::sim {
 
@@ -77,6 +78,8 @@ class Region {
   // Proposes it, unless it has been done. Returns whether it has.
   bool make_standby_a_spare();
   [[nodiscard]] std::optional<std::string> find_disagreement(size_t server);
+  // Returns an empty string unless work has waited beside an idle worker.
+  [[nodiscard]] const std::string& idle_worker_violation() const { return idle_workers_.violation(); }
   // Drops the frames to and from the server until then. Its clients still reach it.
   void cut_off(size_t server, Instant until);
   // The server loses its calls and the writes that are not durable yet, and starts again at once.
@@ -108,6 +111,7 @@ class Region {
   std::vector<Frame> frames_;
   std::vector<std::unique_ptr<Server>> servers_;
   std::vector<std::shared_ptr<RegionCall>> calls_;
+  IdleWorkerCheck idle_workers_;
 };
 
 }  // namespace conclave::sim

@@ -40,6 +40,7 @@ void Fleet::trace(const std::string& line) const {
 void Fleet::step() {
   now_ += kFleetStep;
   region_->step();
+  if (const std::string& why = region_->idle_worker_violation(); !why.empty()) require(false, why);
   for (FleetWorker& worker : workers_) worker.step(now_, *region_);
 }
 
