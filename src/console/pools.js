@@ -19,7 +19,7 @@ const UNSETTLED_ROWS_MAX = 10;
 /** @type {Record<string, string>} */
 const WHY_UNSERVED = {
 	NO_WORKERS: 'the pool has no workers',
-	NO_ROOM: 'all workers are full, drained or set aside',
+	NO_ROOM: 'all workers are full, drained, disconnected or resting',
 	BEING_PLACED: 'an owner is being assigned',
 	DELAYED: 'waiting for the pool’s delay',
 	KEPT: 'reserved for its previous worker',

@@ -88,6 +88,7 @@ async function queueDetail(name, query) {
 			Dead: warnUnlessZero(queue.dead),
 			Workers: workers(queue),
 		}),
+		queue.wait_message && h('p', mark('note', `Tasks wait beside free places: ${queue.wait_message}.`)),
 		troubleSection('Workers set aside', queue.set_aside, 'Attempts failed in a row', 'Last task'),
 		subheading('Settings', mayChange(name) && [
 			actionButton(isPaused ? 'Resume' : 'Pause', name, () => setPaused(name, !isPaused)),

@@ -63,9 +63,13 @@ std::string_view describe_skip_cause(v1::SkippedRuns::Cause cause) {
 }
 
 Problems schedule_problems(const v1::ScheduleDescription& schedule) {
-  if (schedule.settings().paused() || schedule.is_closed()) return {};
+  if (schedule.is_closed()) return {};
   const Subject subject{.kind = "schedule", .name = schedule.name()};
   const std::string name = quote_final_argument(schedule.name());
+  if (schedule.settings().paused()) {
+    return {make_problem(subject, kNote, "schedule_paused", fmt::format("the schedule '{}' is paused", schedule.name()),
+                         fmt::format("When it should run again: `conclave schedule resume {}`.", name))};
+  }
   if (schedule.has_ahead_until()) {
     return {make_problem(
         subject, kWarning, "schedule_ahead",

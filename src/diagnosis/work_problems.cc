@@ -20,7 +20,7 @@ std::string permission_remedy(const std::string& name) {
 std::string unserved_remedy(const std::string& pool, v1::Unserved why) {
   if (why == v1::NO_WORKERS || why == v1::NO_ROOM)
     return fmt::format("Start a worker: `conclave pool serve {} -- COMMAND`.{}", shell_quote(pool),
-                       why == v1::NO_ROOM ? " One that is drained or set aside counts as full." : "");
+                       why == v1::NO_ROOM ? " One that is drained, disconnected or resting counts as full." : "");
   const std::string name = quote_final_argument(pool);
   if (why != v1::HELD_BACK) return fmt::format("`conclave pools {}` shows which.", name);
   return fmt::format("`conclave pools {0}` shows which. Once the cause is fixed: `conclave pool retry --all {0}`.",
@@ -28,6 +28,13 @@ std::string unserved_remedy(const std::string& pool, v1::Unserved why) {
 }
 
 Problem waiting_tasks_problem(const v1::QueueDescription& queue) {
+  if (!queue.wait_message().empty()) {
+    return make_problem({.kind = "queue", .name = queue.name()}, kWarning, "tasks_wait",
+                        fmt::format("a task has waited {} in the queue '{}' beside free places: {}",
+                                    format_short_duration(queue.oldest_ms()), queue.name(), queue.wait_message()),
+                        fmt::format("`conclave queue status {}` shows the limits and the workers.",
+                                    quote_final_argument(queue.name())));
+  }
   const v1::QueueSettings& settings = queue.settings();
   const bool may_be_limited = queue.workers() > 0 && (settings.running_max() > 0 || settings.starts_per_second() > 0 ||
                                                       settings.running_per_key_max() > 0);
@@ -90,6 +97,12 @@ Problems queue_problems(const v1::QueueDescription& queue, int64_t long_wait_ms)
     problems.push_back(make_problem(subject, kWarning, "worker_set_aside",
                                     describe_trouble(Trouble::kFailsTasks, queue.name(), worker),
                                     "Look at that worker's log, and fix or stop it. Its next success clears it."));
+  }
+  if (queue.settings().paused()) {
+    problems.push_back(make_problem(
+        subject, kNote, "queue_paused",
+        fmt::format("the queue '{}' is paused, with {}", queue.name(), format_count(queue.waiting(), "waiting task")),
+        fmt::format("When it should run again: `conclave queue resume {}`.", quote_final_argument(queue.name()))));
   }
   if (queue.dead() > 0) {
     problems.push_back(make_problem(

@@ -85,10 +85,11 @@ void add_put(const Command& queue) {
 
 // ---- work ----
 
-Outcome<std::map<int, client::TaskFailure>> parse_exit_rules(const std::vector<std::string>& retry_after,
-                                                             const std::vector<std::string>& no_retry) {
-  std::map<int, client::TaskFailure> rules;
-  const auto add = [&](const char* flag, std::string_view text, client::TaskFailure failure) -> Outcome<> {
+Outcome<std::map<int, ExitRule>> parse_exit_rules(const std::vector<std::string>& retry_after,
+                                                  const std::vector<std::string>& no_retry,
+                                                  const std::vector<std::string>& postpone) {
+  std::map<int, ExitRule> rules;
+  const auto add = [&](const char* flag, std::string_view text, ExitRule failure) -> Outcome<> {
     int code = 0;
     const auto [rest, error] = std::from_chars(text.data(), text.data() + text.size(), code);
     if (error != std::errc() || rest != text.data() + text.size() || code < 1 || code > 255)
@@ -97,18 +98,23 @@ Outcome<std::map<int, client::TaskFailure>> parse_exit_rules(const std::vector<s
       return failed(kUsage, fmt::format("{}: the exit code {} is given twice", flag, code));
     return {};
   };
-  for (const std::string_view rule : retry_after) {
+  const auto add_timed = [&](const char* flag, std::string_view rule, bool postpones) -> Outcome<> {
     const size_t equals = rule.find('=');
     const auto delay = parse_duration(equals == std::string_view::npos ? "" : rule.substr(equals + 1));
     if (!delay || *delay > kTaskTimeMax) {
-      return failed(kUsage,
-                    fmt::format("--retry-after: '{}' is not an exit code and a duration of up to 30 days, "
-                                "such as 75=10m{}",
-                                rule, delay || equals == std::string_view::npos ? "" : ": " + delay.error().message));
+      return failed(kUsage, fmt::format("{}: '{}' is not an exit code and a duration of up to 30 days, "
+                                        "such as 75=10m{}",
+                                        flag, rule,
+                                        delay || equals == std::string_view::npos ? "" : ": " + delay.error().message));
     }
-    RETURN_IF_ERROR(add("--retry-after", rule.substr(0, equals), {.retry_after = milliseconds_of(*delay)}));
-  }
-  for (const std::string& code : no_retry) RETURN_IF_ERROR(add("--no-retry", code, {.do_not_retry = true}));
+    const std::chrono::milliseconds time = milliseconds_of(*delay);
+    return add(flag, rule.substr(0, equals),
+               postpones ? ExitRule{.postpone_by = time} : ExitRule{.failure = {.retry_after = time}});
+  };
+  for (const std::string& rule : retry_after) RETURN_IF_ERROR(add_timed("--retry-after", rule, false));
+  for (const std::string& rule : postpone) RETURN_IF_ERROR(add_timed("--postpone", rule, true));
+  for (const std::string& code : no_retry)
+    RETURN_IF_ERROR(add("--no-retry", code, {.failure = {.do_not_retry = true}}));
   return rules;
 }
 
@@ -130,14 +136,16 @@ void add_work(const Command& queue, std::vector<std::string> after_dashes) {
   work.add_repeated("--retry-after", "CODE=DURATION", *retry_after,
                     "after this exit code, retry the task after this time instead of the queue's back-off");
   work.add_repeated("--no-retry", "CODE", *no_retry, "after this exit code, move the task to QUEUE.dead at once");
+  const auto postpone = std::make_shared<std::vector<std::string>>();
+  work.add_repeated("--postpone", "CODE=DURATION", *postpone,
+                    "after this exit code, run the task again after this time, without counting an attempt");
   add_value_flag(work, worker.value);
   work.add_string_list(
       "CMD", worker.command,
       "after --: the command, with CONCLAVE_TASK, CONCLAVE_VALUE, CONCLAVE_TOKEN and CONCLAVE_ATTEMPT in "
       "its environment; exit code 0 completes the task, and any other retries it later");
-  work.on_run([arguments, retry_after, no_retry, command = std::move(after_dashes)]() -> Outcome<> {
-    ASSIGN_OR_RETURN(auto failures, parse_exit_rules(*retry_after, *no_retry));
-    arguments->failure_by_code = std::move(failures);
+  work.on_run([arguments, retry_after, no_retry, postpone, command = std::move(after_dashes)]() -> Outcome<> {
+    ASSIGN_OR_RETURN(arguments->exit_rules, parse_exit_rules(*retry_after, *no_retry, *postpone));
     for (std::string& each : arguments->queues) each = strip_trailing_slashes(each);
     arguments->worker.command.insert(arguments->worker.command.end(), command.begin(), command.end());
     return run_queue_work(*arguments);

@@ -65,6 +65,8 @@ Json queue_json(const client::QueueDescription& queue) {
                               {"workers", json_number(queue.workers)},
                               {"workers_without_permission", json_number(queue.workers_without_permission)},
                               {"set_aside", troubles_json(queue.set_aside)},
+                              {"wait_reason", queue.wait_reason},
+                              {"wait_message", queue.wait_message},
                               {"oldest_ms", json_number(queue.oldest.count())},
                               {"paused", is_paused(queue)},
                               {"settings", settings_json(queue.settings)}});
@@ -103,6 +105,8 @@ Outcome<> run_status(const Arguments& arguments, client::Client& client) {
   }
   print_troubles(diagnosis::Trouble::kFailsTasks, queue.name, queue.set_aside);
   if (is_paused(queue)) fmt::print("the queue is paused\n");
+  if (!is_paused(queue) && !queue.wait_message.empty())
+    fmt::print("tasks wait beside free places: {}\n", escape_controls(queue.wait_message));
   if (const std::string settings = describe_settings(queue.settings); !settings.empty())
     fmt::print("settings: {}\n", settings);
   if (queue.waiting > 0) fmt::print("the oldest task has been waiting for {}\n", describe(queue.oldest));

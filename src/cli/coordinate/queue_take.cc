@@ -215,6 +215,13 @@ Outcome<> run_failed(const Arguments& arguments) {
   });
 }
 
+Outcome<> run_postpone(const Arguments& arguments) {
+  return finish_taken_task(arguments, rpc::queues::kPostpone, 5, [&](v1::PostponeRequest& request) -> v1::Postpone& {
+    request.mutable_postpone()->set_delay_ms(static_cast<uint64_t>(arguments.retry_after.value_or(0ms).count()));
+    return *request.mutable_postpone();
+  });
+}
+
 }  // namespace
 
 void add_queue_take_verbs(const Command& queue) {
@@ -245,6 +252,10 @@ void add_queue_take_verbs(const Command& queue) {
                      "retry the task after this time instead of the queue's back-off");
   failure.add_switch("--no-retry", arguments->no_retry, "move the task to QUEUE.dead at once");
   failure.forbid_together("--no-retry", "--retry-after");
+  const Command postpone = add("postpone", "run a taken task again later, without counting an attempt", &run_postpone);
+  postpone.add_required("TICKET", arguments->ticket, receipt);
+  add_task_time_flag(postpone, "--by", arguments->retry_after, "how long the task waits");
+  postpone.require("--by");
 }
 
 }  // namespace conclave::cli

@@ -241,9 +241,10 @@ class QueueWorker {
       // The exit code says nothing here, because many programs exit with 0 on SIGTERM without having finished.
       give_back(task);
     } else if (end.code != 0) {
-      const auto rule = arguments_.failure_by_code.find(end.code);
-      fail(task, fmt::format("exit code {}", end.code),
-           rule == arguments_.failure_by_code.end() ? client::TaskFailure() : rule->second);
+      const auto found = arguments_.exit_rules.find(end.code);
+      const ExitRule rule = found == arguments_.exit_rules.end() ? ExitRule() : found->second;
+      if (rule.postpone_by) return consumer_->postpone(task, *rule.postpone_by, await_confirmation(task));
+      fail(task, fmt::format("exit code {}", end.code), rule.failure);
     } else {
       if (end.left_processes) print_progress(fmt::format("'{}' left processes behind, which were ended", end.name));
       consumer_->done(task, await_confirmation(task));

@@ -9,12 +9,18 @@
 
 namespace conclave::cli {
 
+// What --retry-after, --no-retry or --postpone make of an exit code.
+struct ExitRule {
+  client::TaskFailure failure{};
+  std::optional<std::chrono::milliseconds> postpone_by{};
+};
+
 struct WorkArguments {
   WorkerFlags worker{.capacity = 1};
   std::vector<std::string> queues{};
   Duration run_max{};  // zero means no limit
-  // What --retry-after and --no-retry make of an exit code.
-  std::map<int, client::TaskFailure> failure_by_code{};
+  std::map<int, ExitRule> exit_rules{};
+};
 };
 
 // Call it before starting any thread.

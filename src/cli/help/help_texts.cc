@@ -71,6 +71,7 @@ constexpr Example kExamples[] = {
      "conclave queue work emails --no-retry 65 --retry-after 75=1h -- ./send"},
     {"queue take", "Take one task for five minutes", "conclave queue take emails --for 5m"},
     {"queue done", "Finish a task that was taken", "conclave queue done \"$ticket\""},
+    {"queue postpone", "Look at a task again in ten minutes", "conclave queue postpone \"$ticket\" --by 10m"},
     {"queue failed", "Retry a task later", "conclave queue failed \"$ticket\" --error 'mailbox full'"},
     {"queue status", "Count the tasks", "conclave queue status emails"},
     {"queue show", "See why a task has failed", "conclave queue show emails welcome-ada"},

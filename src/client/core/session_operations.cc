@@ -40,7 +40,7 @@ bool ends_claim(const v1::SessionRequest& request) {
 }
 bool gives_back(const v1::SessionRequest& request) {
   return ends_claim(request) || request.has_cancel() || request.has_give_back() || request.has_done() ||
-         request.has_failed();
+         request.has_failed() || request.has_postpone();
 }
 
 }  // namespace

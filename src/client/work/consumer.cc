@@ -117,6 +117,15 @@ class Consumer::State final : public WorkingSession {
     request.mutable_give_back()->set_token(task.token);
     return request;
   }
+  [[nodiscard]] static v1::SessionRequest make_postpone_request(const Task& task, std::chrono::milliseconds delay) {
+    v1::SessionRequest request;
+    request.mutable_postpone()->set_queue(task.queue);
+    request.mutable_postpone()->set_task(task.name);
+    request.mutable_postpone()->set_token(task.token);
+    request.mutable_postpone()->set_delay_ms(
+        static_cast<uint64_t>(std::min(clamp_timeout(delay), limits::kTaskDelayMax).count()));
+    return request;
+  }
   [[nodiscard]] static v1::SessionRequest make_failure_request(const Task& task, const TaskFailure& failure) {
     v1::SessionRequest request;
     request.mutable_failed()->set_queue(task.queue);
@@ -266,9 +275,28 @@ class Consumer::State final : public WorkingSession {
       }
       return;
     }
+    report_end(task, std::move(request), std::move(on_end));
+  }
+
+  void retry_instead_of_postponing(const Task& task, std::chrono::milliseconds delay,
+                                   std::optional<OnceCallback<void>> on_end) {
+    report_end(task, make_failure_request(task, {.error = "it was postponed", .retry_after = delay}),
+               OnceCallback<void>([on_end = std::move(on_end)](const std::expected<void, Error>& end) mutable {
+                 const Error not_yet{ErrorKind::kRejected, reason::kNotYet,
+                                     "postponing needs feature level 10, so this counted as a failed attempt"};
+                 if (on_end) (*on_end)(std::unexpected(end ? not_yet : end.error()));
+               }));
+  }
+
+  void report_end(const Task& task, v1::SessionRequest request, std::optional<OnceCallback<void>> on_end) {
+    std::optional<std::chrono::milliseconds> postponed_by;
+    if (request.has_postpone()) postponed_by.emplace(request.postpone().delay_ms());
     submit([request = std::move(request)](
                SessionCore& core, Instant now) mutable { return core.submit_queue_request(now, std::move(request)); },
-           [this, task, on_end = std::move(on_end)](const OperationEnded& ended) mutable {
+           [this, task, postponed_by, on_end = std::move(on_end)](const OperationEnded& ended) mutable {
+             // A server of release 0.4 takes the request for an invalid one. The session must not keep the task.
+             if (postponed_by && ended.outcome == Outcome::kRejected && ended.reason != reason::kNotOwner)
+               return retry_instead_of_postponing(task, *postponed_by, std::move(on_end));
              {
                const std::lock_guard lock(mutex_);
                items_by_queue_[task.queue].end_return(task.name, task.token);
@@ -323,6 +351,12 @@ size_t Consumer::tasks() const {
 }
 std::expected<void, Error> Consumer::done(const Task& task) {
   return state_->end_and_wait(task, State::make_done_request(task));
+}
+std::expected<void, Error> Consumer::postpone(const Task& task, std::chrono::milliseconds delay) {
+  return state_->end_and_wait(task, State::make_postpone_request(task, delay));
+}
+void Consumer::postpone(const Task& task, std::chrono::milliseconds delay, EndCallback ended) {
+  state_->end_and_call_back(task, State::make_postpone_request(task, delay), std::move(ended));
 }
 std::expected<void, Error> Consumer::failed(const Task& task, const std::string& error,
                                             std::optional<std::chrono::milliseconds> retry_after) {

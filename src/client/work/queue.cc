@@ -72,7 +72,9 @@ QueueDescription description_of(const v1::QueueDescription& queue) {
                        .longest = std::nullopt,
                        .settings = settings_of(queue.settings()),
                        .workers_without_permission = queue.workers_without_permission(),
-                       .set_aside = troubles_of(queue.set_aside())};
+                       .set_aside = troubles_of(queue.set_aside()),
+                       .wait_reason = queue.wait_reason(),
+                       .wait_message = queue.wait_message()};
   if (queue.has_longest()) out.longest = description_of(queue.longest());
   return out;
 }

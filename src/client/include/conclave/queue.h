@@ -100,6 +100,9 @@ class [[nodiscard]] Consumer {
                                                   std::optional<std::chrono::milliseconds> retry_after = {});
   // Like failed(), with all choices.
   [[nodiscard]] std::expected<void, Error> fail(const Task& task, const TaskFailure& failure);
+  // Runs the task again after `delay`, which costs no attempt and is no failure of this worker. Before feature level 10
+  // it fails with NOT_YET, and the task is retried as after failed() with that delay.
+  [[nodiscard]] std::expected<void, Error> postpone(const Task& task, std::chrono::milliseconds delay);
   // Returns the task to its queue without counting an attempt.
   [[nodiscard]] std::expected<void, Error> give_back(const Task& task);
   // These overloads do not block. `ended` is called once with the outcome, on any thread, and must not block either.
@@ -108,6 +111,7 @@ class [[nodiscard]] Consumer {
   void failed(const Task& task, const std::string& error, std::optional<std::chrono::milliseconds> retry_after,
               EndCallback ended);
   void fail(const Task& task, const TaskFailure& failure, EndCallback ended);
+  void postpone(const Task& task, std::chrono::milliseconds delay, EndCallback ended);
   void give_back(const Task& task, EndCallback ended);
   // Stops accepting tasks and gives back those not taken yet. Returns false if some taken tasks are unfinished after
   // `timeout`.
@@ -187,7 +191,11 @@ struct QueueDescription {
   std::optional<TaskDescription> longest;  // the task that has been running the longest
   QueueSettings settings{};
   int64_t workers_without_permission = 0;  // further sessions that ask for its tasks, and get none
-  std::vector<WorkerTrouble> set_aside{};  // Their last five attempts have failed, so they get no retries.
+  std::vector<WorkerTrouble> set_aside{};  // They keep failing, so they are the last choice.
+  // Why tasks wait although a worker has a free place, for programs (queue.proto) and for people. Usually both are
+  // empty.
+  std::string wait_reason{};
+  std::string wait_message{};
 };
 struct Retried {
   int64_t tasks = 0;
