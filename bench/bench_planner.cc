@@ -54,7 +54,7 @@ class World {
     // Time must pass between losses, because the planner holds back an item that loses three owners within a minute
     // each.
     now_ += std::chrono::minutes(2);
-    turn([&] { planner_.remove_worker(fmt::format("worker-{}", number)); });
+    turn([&] { planner_.remove_worker(now_, fmt::format("worker-{}", number)); });
     for (size_t i = 0; i < owners_.size(); ++i) {
       if (owners_[i].lease != static_cast<int64_t>(number) + 1) continue;
       owners_[i] = {};

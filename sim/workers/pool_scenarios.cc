@@ -97,6 +97,22 @@ void bad_workers_in_a_pool(Fleet& fleet) {
   }
 }
 
+void outage_of_a_pool(Fleet& fleet) {
+  constexpr uint32_t kItems = 60;
+  create_fleet_pool(fleet, kItems);
+  std::array<FleetWorker*, 4> workers{};
+  for (FleetWorker*& worker : workers) {
+    worker = &fleet.add_worker(
+        {.name = fmt::format("w{}", fleet.workers().size()), .capacity = kItems / 2, .is_broken = true});
+  }
+  fleet.run_for(3s);
+  for (FleetWorker* const worker : workers) worker->traits.is_broken = false;
+  workers.front()->restart(fleet.now(), 1s);
+  // The items that all have failed are held back, twice at most.
+  fleet.require_within(25s, serves_at_least(fleet, kItems));
+  fleet.count("outages of a pool");
+}
+
 void stuck_worker_in_a_pool(Fleet& fleet) {
   const uint64_t items = 150 + fleet.random().below(250);
   create_fleet_pool(fleet, items);

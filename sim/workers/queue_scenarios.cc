@@ -53,6 +53,9 @@ void run_beside_bad_workers(Fleet& fleet, Duration task_time) {
   Random& random = fleet.random();
   v1::QueueSettings settings;
   if (random.chance(1, 3)) settings.set_running_per_key_max(static_cast<uint32_t>(1 + random.below(3)));
+  const bool has_second_bad_worker = random.coin();
+  // Each bad worker may cost a lone task three attempts before it is known.
+  if (!has_second_bad_worker && random.coin()) settings.set_attempts(5);
   create_fleet_queue(fleet, settings);
   const std::vector<FleetWorker*> healthy = add_queue_workers(fleet, 1 + random.below(2), task_time);
   const auto add_bad_worker = [&](const char* name) {
@@ -74,9 +77,10 @@ void run_beside_bad_workers(Fleet& fleet, Duration task_time) {
     return has_dead ? "a good task is dead" : "";
   };
   fleet.require_for(fleet.random_time(task_time / 2), has_no_dead);
-  if (random.coin()) add_bad_worker("bad2");
+  if (has_second_bad_worker) add_bad_worker("bad2");
   fleet.require_for(fleet.random_time(task_time / 4), has_no_dead);
-  if (random.coin()) fleet.change_leader();
+  // Servers that restart count a crash loop anew.
+  if (!settings.has_attempts() && random.coin()) fleet.change_leader();
   for (FleetWorker* const worker : healthy) worker->traits.task_time = 1s;
   fleet.require_within(task_time + 30min, [&]() -> std::string {
     uint64_t done = 0;
@@ -95,7 +99,90 @@ void bad_workers_in_a_queue(Fleet& fleet) {
 
 void bad_workers_beside_long_tasks(Fleet& fleet) {
   run_beside_bad_workers(fleet, 1h);
+  for (const FleetWorker& worker : fleet.workers()) {
+    fleet.require(worker.failure_count() <= 40 + (150 * uint64_t{worker.traits.capacity}),
+                  fmt::format("{} does not rest: it has failed {} times", worker.traits.name, worker.failure_count()));
+  }
   fleet.count("queues with tasks of an hour");
+}
+
+void bad_workers_beside_a_backlog(Fleet& fleet) {
+  Random& random = fleet.random();
+  v1::QueueSettings settings;
+  settings.set_attempts(std::array{2U, 5U, 10U}.at(random.below(3)));
+  create_fleet_queue(fleet, settings);
+  const std::vector<FleetWorker*> healthy = add_queue_workers(fleet, 2, 1s);
+  put_tasks(fleet, "k", 200);
+  const Duration failure_time = random.coin() ? 0ms : 300ms;
+  std::vector<FleetWorker*> bad;
+  for (uint64_t left = 1 + random.below(2); left > 0; --left) {
+    bad.push_back(&fleet.add_worker({.name = fmt::format("bad{}", left),
+                                     .takes_tasks = true,
+                                     .capacity = 4,
+                                     .is_broken = true,
+                                     .failure_time = failure_time}));
+  }
+  fleet.run_for(10s);
+  if (random.coin()) {
+    // A crash would rightly cost their running tasks an attempt.
+    for (FleetWorker* const worker : healthy) worker->begin_to_end();
+    fleet.run_for(5s + fleet.random_time(3min));
+    for (FleetWorker* const worker : healthy) {
+      worker->traits.capacity = 3;
+      worker->restart(fleet.now(), 1s);
+    }
+    fleet.count("restarts of all healthy workers");
+  }
+  fleet.require_within(5min, [&] {
+    const v1::QueueDescription queue = describe_fleet_queue(fleet);
+    fleet.require(queue.dead() == 0, "a good task is dead");
+    return queue.waiting() + queue.running() + queue.later() == 0 ? "" : "the queue does not empty";
+  });
+  fleet.require(healthy[0]->done_count() + healthy[1]->done_count() == 200,
+                "an unfinished task was in none of the counts");
+
+  for (FleetWorker* const worker : bad) worker->traits.is_broken = false;
+  fleet.run_for(1min);
+  put_tasks(fleet, "late", bad.size());
+  fleet.require_within(
+      3s, [&] { return describe_fleet_queue(fleet).set_aside().empty() ? "" : "a mended worker stays set aside"; });
+}
+
+void deploys_that_kill_long_tasks(Fleet& fleet) {
+  v1::QueueSettings settings;
+  settings.set_attempts(1);
+  create_fleet_queue(fleet, settings);
+  FleetWorker& worker = fleet.add_worker({.name = "deployed", .takes_tasks = true, .capacity = 16, .task_time = 1h});
+  uint64_t tasks = 2;
+  put_tasks(fleet, "long", tasks);
+  fleet.run_for(10s);
+  for (uint64_t deploys = 2 + fleet.random().below(5); deploys > 0; --deploys) {
+    worker.restart(fleet.now(), 2 * FleetWorker::kTtl);
+    fleet.run_for(1s);
+    fleet.put(fmt::format("{}/new{}", kFleetQueue, ++tasks));
+    fleet.require_for(500ms, [&] {
+      return describe_fleet_queue(fleet).wait_reason() == "DISCONNECTED" ? "" : "a task went to a dead worker";
+    });
+    fleet.require_within(3 * FleetWorker::kTtl, [&] {
+      return worker.working_on() == tasks ? "" : "tasks wait beside free places after a deploy";
+    });
+  }
+  fleet.count("deploys that kill tasks");
+}
+
+void end_of_poison_in_a_queue(Fleet& fleet) {
+  v1::QueueSettings settings;
+  settings.set_backoff_max_ms(2000);
+  create_fleet_queue(fleet, settings);
+  FleetWorker& other = fleet.add_worker({.name = "other", .takes_tasks = true, .capacity = 1, .task_time = 3min});
+  const uint64_t state = fleet.random().below(3);
+  if (state == 0) put_tasks(fleet, "long", 1);
+  fleet.run_for(2s);
+  if (state == 1) other.begin_to_end();
+  (void)add_queue_workers(fleet, 1, 1s);
+  put_tasks(fleet, kPoisonPrefix, 30);
+  fleet.require_within(state == 0 ? 4min : 1min,
+                       [&] { return describe_fleet_queue(fleet).dead() == 30 ? "" : "poisonous tasks do not die"; });
 }
 
 void outage_of_a_queue(Fleet& fleet) {
@@ -104,11 +191,11 @@ void outage_of_a_queue(Fleet& fleet) {
   v1::QueueSettings settings;
   settings.set_backoff_ms(1000);
   settings.set_backoff_max_ms(1000);
-  settings.set_attempts(static_cast<uint32_t>(22 + random.below(40)));
+  settings.set_attempts(static_cast<uint32_t>(30 + random.below(40)));
   create_fleet_queue(fleet, settings);
   const std::vector<FleetWorker*> workers = add_queue_workers(fleet, 2 + random.below(4), 500ms);
   for (FleetWorker* const worker : workers) worker->traits.is_broken = true;
-  put_tasks(fleet, "k", 250);
+  put_tasks(fleet, "k", 350);
   fleet.run_for(fleet.random_time(4s));
   // The workers see the end at different times, so the first success finds the others failing.
   for (FleetWorker* const worker : workers) {
@@ -116,7 +203,8 @@ void outage_of_a_queue(Fleet& fleet) {
     worker->traits.is_broken = false;
     worker->traits.task_time = 500ms + fleet.random_time(500ms);
   }
-  fleet.run_for(5s);
+  // A worker whose last failure came after another's first success rests for a quarter of the outage.
+  fleet.run_for(8s);
   const auto done_by = [](const FleetWorker* worker) { return worker->done_count(); };
   std::vector<uint64_t> before(workers.size());
   std::ranges::transform(workers, before.begin(), done_by);
@@ -126,7 +214,7 @@ void outage_of_a_queue(Fleet& fleet) {
   fleet.require(queue.set_aside_size() == 0, "a worker is set aside after the outage");
   for (size_t i = 0; i < workers.size(); ++i) {
     fleet.require(workers[i]->done_count() - before[i] >= 2 * uint64_t{workers[i]->traits.capacity},
-                  fmt::format("{} does not have its full rate 5 s after the outage", workers[i]->traits.name));
+                  fmt::format("{} does not have its full rate 8 s after the outage", workers[i]->traits.name));
   }
   fleet.count("outages of all workers");
 }

@@ -13,7 +13,8 @@ constexpr uint64_t kSeedsPerLongScenario = 20;
 RunResult run_workers(RunContext& context) {
   static constexpr auto kScenarios = std::to_array(
       {&bad_workers_in_a_pool, &bad_workers_in_a_queue, &stuck_worker_in_a_pool, &poison_in_a_pool, &weights_in_a_pool,
-       &outage_of_a_queue, &poison_in_a_queue, &bad_workers_in_a_pool, &bad_workers_in_a_queue});
+       &outage_of_a_queue, &poison_in_a_queue, &bad_workers_in_a_pool, &bad_workers_in_a_queue, &outage_of_a_pool,
+       &bad_workers_beside_a_backlog, &deploys_that_kill_long_tasks, &end_of_poison_in_a_queue});
   RunResult result;
   Fleet fleet(context, result);
   if (context.seed % kSeedsPerLongScenario == 0) {
@@ -32,6 +33,7 @@ void add_workers_suite() {
              .description = "pools and queues beside workers that are broken, flapping, or slow to stop",
              .run = &run_workers,
              .expected_counts = {"bursts that set a healthy worker aside", "changes of the leader",
+                                 "deploys that kill tasks", "outages of a pool", "restarts of all healthy workers",
                                  "looks at a healthy worker that was set aside", "outages of all workers",
                                  "pools with a stuck worker", "pools with broken workers",
                                  "pools with flapping workers", "pools with weights", "queues with bad workers",

@@ -14,7 +14,8 @@ void FleetWorker::step(Instant now, Region& region) {
     jobs_.clear();
     has_served_ = false;
     trace_(traits.name + " dies");
-    starts_at_ = now + random_.between(Duration(), 2 * kTtl);
+    starts_at_ = now + std::exchange(pause_, std::nullopt).value_or(random_.between(Duration(), 2 * kTtl));
+    dies_at_ = kNever;
   }
   if (now < starts_at_) return;
   if (session_ == nullptr || session_->state() >= client::SessionState::kExpired) begin_session(now);
@@ -93,7 +94,7 @@ void FleetWorker::handle(Instant now, const client::SessionEvent& event) {
       trace_(
           fmt::format("{} {} {}, after {} attempts", traits.name, fails ? "fails" : "gets", item.name, item.attempts));
       const Instant done_at = traits.takes_tasks ? now + traits.task_time : kNever;
-      jobs_[item.name] = {.token = item.token, .ends_at = fails ? now : done_at, .fails = fails};
+      jobs_[item.name] = {.token = item.token, .ends_at = fails ? now + traits.failure_time : done_at, .fails = fails};
     } else if (const auto job = jobs_.find(item.name); job != jobs_.end()) {
       job->second.ends_at = std::min(job->second.ends_at, now + traits.stop_time);
     }
@@ -113,7 +114,7 @@ void FleetWorker::report(Instant now, const std::string& name, const Job& job) {
     message.set_token(job.token);
   };
   job.fails ? fill(*request.mutable_failed()) : fill(*request.mutable_done());
-  if (!job.fails) ++done_count_;
+  ++(job.fails ? failure_count_ : done_count_);
   reports_[session_->submit_queue_request(now, std::move(request))] = {name, job.token};
 }
 

@@ -34,6 +34,7 @@ class FleetWorker {
     bool is_flapping = false;  // its process dies a few seconds after each start, and is started again
     Duration stop_time = std::chrono::milliseconds(50);  // from a recall until the item is given back
     Duration task_time = std::chrono::seconds(1);
+    Duration failure_time{};
   };
 
   using Trace = std::function<void(const std::string& line)>;
@@ -43,6 +44,11 @@ class FleetWorker {
   void step(Instant now, Region& region);
   // Asks for no more work, as on SIGTERM.
   void begin_to_end();
+  // Kills the process, and starts it again after the pause.
+  void restart(Instant now, Duration pause) {
+    dies_at_ = now;
+    pause_ = pause;
+  }
   void cut_off(Instant until) { link_.cut_off(until); }
 
   [[nodiscard]] bool is_healthy() const { return !traits.is_broken && !traits.is_flapping; }
@@ -50,6 +56,7 @@ class FleetWorker {
   [[nodiscard]] size_t working_on() const;
   [[nodiscard]] size_t stopping() const;
   [[nodiscard]] uint64_t done_count() const { return done_count_; }
+  [[nodiscard]] uint64_t failure_count() const { return failure_count_; }
 
   Traits traits;
 
@@ -71,12 +78,14 @@ class FleetWorker {
   std::unique_ptr<client::SessionCore> session_;
   Instant starts_at_{};
   Instant dies_at_ = kNever;
+  std::optional<Duration> pause_;
   bool has_served_ = false;  // in this process
   std::optional<client::OperationId> registration_;
   client::OwnedItems items_;
   std::map<std::string, Job> jobs_;
   std::map<client::OperationId, std::pair<std::string, int64_t>> reports_;
   uint64_t done_count_ = 0;
+  uint64_t failure_count_ = 0;
 };
 
 }  // namespace conclave::sim

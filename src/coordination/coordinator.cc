@@ -19,22 +19,17 @@
 #include "coordination/session/session_lifecycle.h"
 #include "coordination/session/session_renewer.h"
 #include "coordination/timer/timers.h"
+#include "coordination/work/away_marks.h"
 #include "keyspace/common/errors.h"
 
 namespace conclave::coordination {
 namespace {
 
 using keyspace::CommandKind;
-using keyspace::ErrorId;
 using enum keyspace::GrpcCode;
 
 // Limits the unanswered Open, Attach and Observe requests of one stream.
 constexpr size_t kRequestsInFlightMax = 32'768;
-
-ProposalOutcome outcome_of(const RequestResult& answer) {
-  if (answer.kind != RequestResult::Kind::kApplied) return ProposalOutcome::kRetryLater;
-  return answer.reply->error == ErrorId::kNone ? ProposalOutcome::kDone : ProposalOutcome::kGuardFailed;
-}
 
 }  // namespace
 
@@ -73,8 +68,10 @@ class Coordinator::Impl {
   OldDelays old_delays{parts};
   RevokedWaiters revoked_waiters{parts, claims};
   Schedules schedules{parts};
-  const std::array<Primitive*, 10> primitives{&timers, &locks,        &elections,  &groups,          &pools,
-                                              &queues, &task_cleanup, &old_delays, &revoked_waiters, &schedules};
+  AwayMarks away_marks{parts};
+  const std::array<Primitive*, 11> primitives{&timers,          &locks,     &elections,    &groups,
+                                              &pools,           &queues,    &task_cleanup, &old_delays,
+                                              &revoked_waiters, &schedules, &away_marks};
   // The decisions of these drain what is full, so they must not wait for room. All others meet their users' limits.
   const std::array<Primitive*, 8> draining{&timers, &locks,        &elections,  &pools,
                                            &queues, &task_cleanup, &old_delays, &revoked_waiters};
@@ -151,7 +148,7 @@ void Coordinator::Impl::request(Instant now, StreamId id, const v1::SessionReque
 }
 
 void Coordinator::call(Instant now, StreamId stream, const v1::SessionIdentity& identity, v1::SessionRequest request) {
-  open_stream(stream);
+  open_stream(stream, true);
   impl_->lifecycle.attach_for_call(now, stream, identity, [this, stream, request = std::move(request)](Instant at) {
     if (const std::optional<Refusal> refusal = impl_->backend.admit_call(stream, request)) {
       impl_->registry.refuse(stream, SessionId(static_cast<uint64_t>(request.session())), request.sequence(), *refusal);
@@ -161,8 +158,8 @@ void Coordinator::call(Instant now, StreamId stream, const v1::SessionIdentity& 
   });
 }
 
-void Coordinator::open_stream(StreamId stream) {
-  impl_->registry.open(stream);
+void Coordinator::open_stream(StreamId stream, bool is_unary_call) {
+  impl_->registry.open(stream, is_unary_call);
 }
 void Coordinator::close_stream(StreamId stream) {
   impl_->lifecycle.close_stream(stream);

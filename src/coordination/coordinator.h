@@ -35,7 +35,7 @@ class Coordinator {
 
   // ---- Streams ----
   // The caller chooses the id, which must be new.
-  void open_stream(StreamId stream);
+  void open_stream(StreamId stream, bool is_unary_call = false);
   // Operations of the stream that are in flight may still take effect.
   void close_stream(StreamId stream);
   // The response, including any error, goes to SessionsBackend::send(), possibly before this function returns.

@@ -23,9 +23,9 @@ namespace {
 // server.
 constexpr auto kRoutineRecords = std::to_array<std::string_view>(
     {coordination::kQueueSequencerRecordKey, coordination::kTimerRecordPrefix, coordination::kClockRecordKey,
-     coordination::kConsumerRecordPrefix, "enqueued/", keyspace::kOwnerRecordPrefix, keyspace::kSessionUserRecordPrefix,
-     keyspace::kTokenKeyRecordPrefix, keyspace::kAccessRulesVersionKey, "lease-remaining/", "member/",
-     "member-upkeep"});
+     coordination::kConsumerRecordPrefix, "away/", "enqueued/", keyspace::kOwnerRecordPrefix,
+     keyspace::kSessionUserRecordPrefix, keyspace::kTokenKeyRecordPrefix, keyspace::kAccessRulesVersionKey,
+     "lease-remaining/", "member/", "member-upkeep"});
 
 constexpr auto kLimitNames = std::to_array<std::string_view>(
     {"quota", "write rate", "sessions", "leases", "watches", "waiters", "pools", "queues", "read rate", "schedules"});

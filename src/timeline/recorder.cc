@@ -764,7 +764,8 @@ Recorder::Ending Recorder::ending_of_task(ByteView name) {
 std::optional<std::string> Recorder::error_written_now(ByteView queue, ByteView task) const {
   const keyspace::Record* const found = keyspace_->system_record(coordination::task_record_key(queue, task));
   coordination::TaskRecord record;
-  if (found == nullptr || found->last_write_index.value() != last_index() || !decode(found->value, record)) {
+  if (found == nullptr || found->last_write_index.value() != last_index() || !decode(found->value, record) ||
+      record.is_postponed) {
     return std::nullopt;
   }
   return std::move(record.error);

@@ -294,6 +294,7 @@ ROWS = [
     *operation(anybody, "v1.Queues/Consume", "consume", lambda c: {"queues": [queue(c)], "worker": "w"}, "with capacity 0"),
     *operation(anybody, "v1.Queues/Done", "done", task),
     *operation(anybody, "v1.Queues/Failed", "failed", task),
+    *operation(anybody, "v1.Queues/Postpone", "postpone", task),
     *operation(WRITE, "v1.Queues/Enqueue", "enqueue", lambda c: {"queue": queue(c), "task": "t"}),
     *operation(WRITE, "v1.Queues/EnqueueMany", "enqueue_many", lambda c: {"queue": queue(c), "tasks": [{"task": "t"}]}),
     *operation(BOTH, "v1.Queues/EnqueueMany", "enqueue_many",

@@ -1,6 +1,7 @@
 // The keys and records of queues, as frozen with feature level 4.
 #include <gtest/gtest.h>
 
+#include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "tests/compat/golden.h"
 
@@ -39,6 +40,17 @@ TEST(Queues, WhatWasWrittenIsRead) {
   std::string later = golden.at("task");
   later[0] = 3;
   EXPECT_FALSE(coordination::decode(later, task)) << "of a later version";
+}
+
+TEST(Queues, TheRecordsOfLevel10StayAsTheyWere) {
+  const std::string file = "10/workers.txt";
+  const TaskRecord task{
+      .attempts = 3, .error = "busy", .as_of = Revision(17), .losses_in_company = 2, .is_postponed = true};
+  expect_golden_text(file, "A task's record, and the mark of a worker that is away: docs/internals/coordination.md",
+                     {{"task", encode(task)}, {"away-key", coordination::away_record_key(LeaseId(171))}});
+  TaskRecord read;
+  ASSERT_TRUE(decode(read_golden_text(file).at("task"), read));
+  EXPECT_EQ(read, task);
 }
 
 }  // namespace

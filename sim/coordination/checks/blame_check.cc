@@ -33,6 +33,7 @@ void BlameCheck::on_step(const Step& step) {
     const auto task = tasks.find(name);
     // What happens to a worker of an earlier version says nothing about this one.
     if (task == tasks.end() || task->second.mod_revision > owner.token) continue;
+    attempts_[name].has_run = true;
     if (const auto ended = step.ended_leases.find(owner.lease); ended != step.ended_leases.end() && ended->second) {
       on_lost(step, name, owner);
     } else if (step.reported_token(name) != 0 && step.request->has_failed()) {
@@ -103,6 +104,9 @@ void BlameCheck::on_failed(const Step& step, const Name& name, const QueueHistor
   Attempts& attempts = attempts_[name];
   ++attempts.failures;
   if (was_quota_ever_tight_) return;
+  if (!failed.do_not_retry() && attempts_allowed(name, task).most > 1 &&
+      history_.may_be_set_aside(name.first, owner.lease))
+    return;
   ++attempts.certain;
   if (!step.is_dead_lettered(name) && !may_be_unable_to_die(name) &&
       (failed.do_not_retry() || attempts.certain >= attempts_allowed(name, task).most)) {

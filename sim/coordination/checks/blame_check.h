@@ -3,7 +3,7 @@
 // - An innocent task is never dead, and no worker is told of attempts that its task has not used.
 // - A task is innocent of a loss in company or right after an outage, of a refusal, and of anything while the quota is
 //   full. Putting it again forgets its failures.
-// - The last failure moves a task to the dead-letter queue.
+// - The last failure moves a task to the dead-letter queue, unless its worker may have been set aside.
 #pragma once
 
 #include <cstdint>
@@ -24,6 +24,7 @@ class BlameCheck {
     uint32_t failures = 0;      // the reports that may have been counted
     uint32_t losses_alone = 0;  // the lost sessions that may have been counted
     uint32_t losses_in_company = 0;
+    bool has_run = false;
     // The term in which the task was lost right after an outage. Only that term's leader is sure to excuse it.
     std::optional<Instant> excused_in_term;
     [[nodiscard]] uint32_t possible() const { return failures + losses_alone; }

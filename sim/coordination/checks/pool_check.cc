@@ -30,6 +30,10 @@ void PoolCheck::on_command(const NodeCheck::AppliedCommand& command) {
       coordination::WeightRecord& weight = weights_[{std::string(item->pool), std::string(item->item)}];
       if (!change.is_put || !coordination::decode(change.value, weight)) weight = {};
     }
+    if (const auto lease = coordination::parse_away_record_key(change.key)) {
+      away_.erase(*lease);
+      if (change.is_put) away_.insert(*lease);
+    }
     if (const auto drained = coordination::parse_drain_record_key(change.key)) {
       const Name name{std::string(drained->pool), std::string(drained->worker)};
       drain_records_[name].erase(change.key);
@@ -149,7 +153,9 @@ void PoolCheck::check_ended_ownerships() {
 }
 
 void PoolCheck::on_failure(const std::string& pool, const Owner& owner, bool is_crash) {
-  auto& failures = failures_[{pool, std::string(coordination::owner_value_of(owner.value).worker)}];
+  const Name worker(pool, coordination::owner_value_of(owner.value).worker);
+  last_failure_at_[worker] = current_command_.now;
+  auto& failures = failures_[worker];
   failures.emplace(owner.lease, is_crash ? 0 : static_cast<int64_t>(failures.size()) + 1);
 }
 
@@ -193,7 +199,9 @@ bool PoolCheck::can_be_granted(const Name& item) const {
   const auto losses = quick_loss_counts_.find(item);
   if (losses != quick_loss_counts_.end() && losses->second >= kHeldBackLosses) return false;
   return std::ranges::any_of(worker_leases_, [&](const auto& worker) {
-    if (worker.first.first != item.first || !worker.second.is_set() || may_be_set_aside(worker.first)) return false;
+    if (worker.first.first != item.first || !worker.second.is_set() || away_.contains(worker.second)) return false;
+    if (may_be_set_aside(worker.first) && current_command_.now < last_failure_at_.at(worker.first) + kQuickLossWindow)
+      return false;
     const auto load = std::ranges::count_if(owners_, [&](const auto& owned) {
       return owned.first.first == item.first &&
              (owned.second.lease == worker.second ||
@@ -299,13 +307,14 @@ std::string PoolCheck::describe_pending_assignment() const {
   }
   for (const auto& [pool, workers] : serving) {
     for (const auto& [worker, held] : workers) {
-      if (held >= capacity_of(worker) || may_be_set_aside(worker)) continue;
+      if (held >= capacity_of(worker)) continue;
       for (const auto& [item, revision] : item_create_revisions_) {
         const auto losses = quick_loss_counts_.find(item);
         if (item.first != pool || owners_.contains(item)) continue;
         if (losses != quick_loss_counts_.end() && losses->second >= kOwnerLossesMax) continue;
         return fmt::format("{} of {} has no owner, and worker {} has room", item.second, pool, worker.second);
       }
+      if (may_be_set_aside(worker)) continue;
       for (const auto& [other, others] : workers) {
         if (std::string why = describe_imbalance(worker, other); !why.empty()) return why;
       }

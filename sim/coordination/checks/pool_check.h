@@ -3,7 +3,7 @@
 // - A worker loses an item only by returning it or losing its session. PoolDelayCheck judges what follows.
 // - Two workers never both believe they own an item, unless a session was revoked or killed.
 // - A resource that checks fencing tokens accepts no write from a previous owner.
-// - In the end all items are assigned and balanced, except for workers that have failed items (suite `workers`).
+// - In the end all items are assigned. They are balanced too, except for workers that may be set aside.
 #pragma once
 
 #include <cstdint>
@@ -90,6 +90,8 @@ class PoolCheck final : public NodeCheck::Observer {
   // The sessions of each worker's name that have failed, with a number for each return. A crash has zero, and counts
   // once.
   std::map<Name, std::set<std::pair<LeaseId, int64_t>>> failures_;
+  std::map<Name, Instant> last_failure_at_;
+  std::set<LeaseId> away_;
   std::set<Name> items_returned_unasked_;
   std::map<Name, std::set<std::string>> drain_records_;
   std::map<Name, coordination::WeightRecord> weights_;

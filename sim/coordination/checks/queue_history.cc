@@ -5,6 +5,7 @@
 #include <fmt/format.h>
 
 #include "base/key_layout.h"
+#include "coordination/work/pool_records.h"
 
 namespace conclave::sim {
 
@@ -12,6 +13,7 @@ int64_t QueueHistory::Step::reported_token(const Name& name) const {
   if (request == nullptr) return 0;
   if (Name(request->done().queue(), request->done().task()) == name) return request->done().token();
   if (Name(request->failed().queue(), request->failed().task()) == name) return request->failed().token();
+  if (Name(request->postpone().queue(), request->postpone().task()) == name) return request->postpone().token();
   return Name(request->give_back().pool(), request->give_back().item()) == name ? request->give_back().token() : 0;
 }
 
@@ -35,8 +37,8 @@ QueueHistory::QueueHistory(NodeCheck& check, std::function<void(const Step&)> on
 }
 
 void QueueHistory::note_request(int64_t session, const v1::SessionRequest& request) {
-  if (request.has_done() || request.has_failed() || request.has_give_back() || request.has_enqueue() ||
-      request.has_enqueue_many()) {
+  if (request.has_done() || request.has_failed() || request.has_postpone() || request.has_give_back() ||
+      request.has_enqueue() || request.has_enqueue_many()) {
     requests_[{session, request.sequence()}] = request;
   }
 }
@@ -106,6 +108,7 @@ void QueueHistory::on_command_end() {
         feature_level() < kTimersLevel || old_delays_.contains(name) || old_failures_.contains(name);
   }
   on_step_(step_);
+  count_failures();
   update_consumers();
   for (auto& [queue, json] : std::exchange(changed_settings_, {})) settings_[queue].add(step_.command.index, json);
 }
@@ -138,7 +141,23 @@ void QueueHistory::update_consumers() {
   }
 }
 
+void QueueHistory::count_failures() {
+  const bool has_failed = step_.request != nullptr && step_.request->has_failed();
+  for (const auto& [name, owner] : step_.released) {
+    if (has_failed || step_.ended_leases.contains(owner.lease)) ++failures_[{name.first, worker_names_[owner.lease]}];
+  }
+  for (const auto& [lease, consumer] : consumers_) worker_names_[lease] = consumer.worker;
+}
+
 // ---- Queries ----
+
+bool QueueHistory::may_be_set_aside(const std::string& queue, LeaseId lease) const {
+  const auto consumer = consumers_.find(lease);
+  if (consumer == consumers_.end() && !worker_names_.contains(lease)) return false;
+  const auto failures =
+      failures_.find({queue, consumer == consumers_.end() ? worker_names_.at(lease) : consumer->second.worker});
+  return failures != failures_.end() && failures->second >= 3;
+}
 
 size_t QueueHistory::count_owned_by(LeaseId lease) const {
   return static_cast<size_t>(

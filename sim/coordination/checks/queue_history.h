@@ -74,6 +74,8 @@ class QueueHistory final : public NodeCheck::Observer {
   [[nodiscard]] const SettingsHistory& settings(const std::string& queue) const;
   // Returns whether the servers have recorded a delay for the task, and have not ended it yet.
   [[nodiscard]] bool is_delayed(const Name& name) const { return timers_.contains(name) || old_delays_.contains(name); }
+  // A server that lags may have missed the successes between the worker's failures, so all of those count here.
+  [[nodiscard]] bool may_be_set_aside(const std::string& queue, LeaseId lease) const;
   [[nodiscard]] uint64_t feature_level() const { return step_.command.feature_level; }
   // Returns the task that a record with this prefix is about.
   [[nodiscard]] static std::optional<Name> task_of_record(std::string_view prefix, std::string_view record);
@@ -85,6 +87,7 @@ class QueueHistory final : public NodeCheck::Observer {
   void on_owner_key_event(int64_t revision, const Name& name, const NodeCheck::Event& event);
   void update_delays();
   void update_consumers();
+  void count_failures();
 
   NodeCheck& check_;
   const std::function<void(const Step&)> on_step_;
@@ -95,6 +98,8 @@ class QueueHistory final : public NodeCheck::Observer {
   std::map<LeaseId, coordination::ConsumerRecord> consumers_;
   std::map<std::string, SettingsHistory> settings_;
   std::map<std::string, std::string> changed_settings_;  // by the current command
+  std::map<LeaseId, std::string> worker_names_;
+  std::map<Name, uint32_t> failures_;  // by queue and worker
   std::set<Name> timers_;
   std::set<Name> old_delays_;    // delays in the format before feature level 6
   std::set<Name> old_failures_;  // the same for the records of failures

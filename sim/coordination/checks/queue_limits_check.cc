@@ -6,6 +6,8 @@
 
 #include <fmt/format.h>
 
+#include "coordination/work/pool_records.h"
+
 namespace conclave::sim {
 namespace {
 
@@ -37,25 +39,12 @@ void QueueLimitsCheck::on_step(const QueueHistory::Step& step) {
   }
   if (!step.assigned.empty()) last_assignment_at_ = step.command.index;
   update_lines(step);
-  count_failures(step);
-}
-
-void QueueLimitsCheck::count_failures(const QueueHistory::Step& step) {
-  for (const auto& [lease, consumer] : history_.consumers()) worker_names_[lease] = consumer.worker;
-  for (const auto& [name, owner] : step.released) {
-    const bool has_failed = step.request != nullptr && step.request->has_failed();
-    if (has_failed || step.ended_leases.contains(owner.lease)) ++failures_[{name.first, worker_names_[owner.lease]}];
-  }
 }
 
 bool QueueLimitsCheck::may_pass_over(LeaseId lease, const Name& name) const {
-  const BlameCheck::Attempts attempts = blame_.attempts_of(name);
-  const bool may_be_retry = attempts.possible() + attempts.losses_in_company > 0 || attempts.excused_in_term ||
-                            history_.tasks().at(name).is_legacy;
-  const auto consumer = history_.consumers().find(lease);
-  if (consumer == history_.consumers().end()) return false;
-  const auto failures = failures_.find({name.first, consumer->second.worker});
-  return may_be_retry && failures != failures_.end() && failures->second >= 2;
+  const bool may_be_retry =
+      blame_.attempts_of(name).has_run || history_.tasks().at(name).is_legacy || name.first.ends_with(".dead");
+  return may_be_retry && history_.may_be_set_aside(name.first, lease);
 }
 
 void QueueLimitsCheck::check_running_limits(const Name& name) const {
@@ -144,12 +133,8 @@ std::string QueueLimitsCheck::describe_pending_assignment() const {
     for (const auto& [name, since] : ready_since_) {
       if (std::ranges::count(consumer.queues, name.first) == 0 || is_held_back(name, history_.tasks().at(name)))
         continue;
-      // A retry may wait for a worker that has not failed, but only while that one is full.
-      const auto is_other_taker = [&](const auto& other) {
-        return other.first != lease && std::ranges::count(other.second.queues, name.first) > 0 &&
-               history_.count_owned_by(other.first) >= other.second.capacity;
-      };
-      if (std::ranges::any_of(history_.consumers(), is_other_taker) && may_pass_over(lease, name)) continue;
+      // Before level 10, a last attempt waits for a worker that is not set aside.
+      if (history_.feature_level() < coordination::kWorkersFeatureLevel && may_pass_over(lease, name)) continue;
       return fmt::format("{} of {} waits, and session {:x} has room", name.second, name.first, lease.value());
     }
   }

@@ -33,7 +33,6 @@ class QueueLimitsCheck {
   void check_running_limits(const Name& name) const;
   void check_rate(const Name& name, Instant now);
   void check_order(const Name& name, const QueueHistory::Task& task, LeaseId lease) const;
-  void count_failures(const QueueHistory::Step& step);
   [[nodiscard]] bool may_pass_over(LeaseId lease, const Name& name) const;
   void update_lines(const QueueHistory::Step& step);
   [[nodiscard]] bool is_held_back(const Name& name, const QueueHistory::Task& task) const;
@@ -47,8 +46,6 @@ class QueueLimitsCheck {
   std::map<Name, LogIndex> ready_since_;
   std::map<Name, LogIndex> in_line_since_;
   // By queue and the worker's name. Successes are left out, so this is at least the streak of any of its sessions.
-  std::map<Name, uint32_t> failures_;
-  std::map<LeaseId, std::string> worker_names_;
   LogIndex last_assignment_at_;
   uint64_t limited_start_count_ = 0;
 };

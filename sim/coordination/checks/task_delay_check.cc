@@ -35,7 +35,8 @@ void TaskDelayCheck::on_step(const QueueHistory::Step& step) {
     const auto delay = requested_.extract(name);
     if (!delay || delay.mapped().least == Duration()) continue;
     ++ended_count_;
-    const Duration early = delay.mapped().began + delay.mapped().least - now;
+    // The leader's clock may run 1 % fast.
+    const Duration early = delay.mapped().began + delay.mapped().least / 10'102 * 10'000 - now;
     if (early > Duration() && !unbounded_clock_drift_) {
       history_.report(name, fmt::format("was handed out {} us before it was due", early.count() / 1000));
     }
@@ -52,7 +53,10 @@ void TaskDelayCheck::on_step(const QueueHistory::Step& step) {
     const auto task = history_.tasks().find(name);
     if (step.reported_token(name) == 0 || task == history_.tasks().end() || task->second.mod_revision > owner.token)
       continue;
-    begin(name, step.request->has_failed() ? retry_delay(step, name) : Delay{.began = now});
+    const Duration put_off = std::chrono::milliseconds(step.request->postpone().delay_ms());
+    begin(name, step.request->has_failed()
+                    ? retry_delay(step, name)
+                    : Delay{.began = now, .least = put_off, .most = put_off, .is_retry = step.request->has_postpone()});
   }
   if (step.author == QueueHistory::Author::kOperator) {
     std::erase_if(requested_, [&](const auto& each) {

@@ -1,5 +1,6 @@
-// Checks that the delay of a task, whether it was enqueued with one or waits for a retry, is never short and ends
-// within its bound (service_time.h). The lengths come from the clients' requests and the queue's settings.
+// Checks that the delay of a task, whether it was enqueued with one or waits for a retry, is never short by the
+// leader's clock and ends within its bound (service_time.h). The lengths come from the clients' requests and the
+// queue's settings.
 #pragma once
 
 #include <cstdint>

@@ -99,7 +99,7 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
   }
   void submit() {
     if (!add_stream()) return;
-    host_.open(*stream_);
+    host_.open(*stream_, true);
     host_.request(*stream_, request_);
   }
   // Ends the operation's wait, even if its command is still in flight.

@@ -35,7 +35,7 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   // Returns nullopt if there are too many streams. Access checks use the caller of `call`. Follow with open() or
   // call().
   [[nodiscard]] std::optional<StreamId> add_stream(Listener& listener, Call& call);
-  void open(StreamId stream) { coordinator_.open_stream(stream); }
+  void open(StreamId stream, bool is_unary_call = false) { coordinator_.open_stream(stream, is_unary_call); }
   void call(StreamId stream, const v1::SessionIdentity& identity, v1::SessionRequest request);
   void close(StreamId stream);
   void request(StreamId stream, const v1::SessionRequest& request);
@@ -68,6 +68,7 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   void read(coordination::BackendRequestId request_id) override;
   void keep_alive(coordination::BackendRequestId request_id, std::vector<LeaseId> leases) override;
   void lease_ttl(coordination::BackendRequestId request_id, LeaseId lease) override;
+  [[nodiscard]] bool is_stopping() const override { return context_.replica().is_shutting_down(); }
   [[nodiscard]] bool is_quota_full(ByteView queue) const override;
   [[nodiscard]] bool has_room_below(ByteView name, size_t bytes) const override;
   [[nodiscard]] bool may_queue_claim(StreamId stream, SessionId session, ByteView name) override;

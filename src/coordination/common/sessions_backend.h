@@ -31,6 +31,7 @@ class SessionsBackend {
   [[nodiscard]] virtual bool is_readable() const = 0;
   // Returns the feature level that all servers of the cluster support (node/common/features.h).
   [[nodiscard]] virtual uint64_t feature_level() const = 0;
+  [[nodiscard]] virtual bool is_stopping() const { return false; }
   // Proposes a command that gives back or drains, and so meets no limit of a namespace.
   virtual void write(BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) = 0;
   // Proposes a command of the leader that meets the quotas, the write rate and the limit of memory, as a client's does.

@@ -41,6 +41,12 @@ bool StreamRegistry::is_attached_to(StreamId stream, SessionId session) const {
   return found != sessions_.end() && std::ranges::find(found->second.streams, stream) != found->second.streams.end();
 }
 
+bool StreamRegistry::is_listening(SessionId session) const {
+  const auto found = sessions_.find(session);
+  return found != sessions_.end() &&
+         std::ranges::any_of(found->second.streams, [this](StreamId id) { return !streams_.at(id).is_unary_call; });
+}
+
 uint64_t StreamRegistry::incarnation_of(SessionId session) const {
   const auto found = sessions_.find(session);
   return found == sessions_.end() ? 0 : found->second.incarnation;

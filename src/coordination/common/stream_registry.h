@@ -33,7 +33,7 @@ class StreamRegistry {
       : sessions_per_stream_max_(sessions_per_stream_max), backend_(backend) {}
 
   // ---- Streams ----
-  void open(StreamId stream) { streams_.emplace(stream, Stream()); }
+  void open(StreamId stream, bool is_unary_call) { streams_.emplace(stream, Stream{.is_unary_call = is_unary_call}); }
   // Returns the sessions that were attached to the stream.
   [[nodiscard]] std::set<SessionId> close(StreamId stream);
   [[nodiscard]] Stream* find(StreamId stream);
@@ -42,6 +42,8 @@ class StreamRegistry {
   // ---- Sessions ----
   [[nodiscard]] bool is_attached_to(StreamId stream, SessionId session) const;
   [[nodiscard]] bool is_attached(SessionId session) const { return sessions_.contains(session); }
+  // Returns whether the session has a stream here on which it would hear of new work.
+  [[nodiscard]] bool is_listening(SessionId session) const;
   // Returns zero if the session is not attached to this server.
   [[nodiscard]] uint64_t incarnation_of(SessionId session) const;
   [[nodiscard]] size_t sessions() const { return sessions_.size(); }

@@ -20,6 +20,7 @@ class DeclaredListCall : public InspectionCall {
 
  protected:
   virtual void add(const std::string& name, List& list) = 0;
+  [[nodiscard]] virtual bool is_index_current() { return true; }
 
  private:
   static constexpr uint32_t kNamesMax = 1000;
@@ -36,6 +37,7 @@ class DeclaredListCall : public InspectionCall {
   }
   // Any number of names can be hidden from the caller, so one page may take many steps.
   bool run_step(uint32_t& units) final {
+    if (!is_index_current()) spend_budget(units, units);
     const access::Check caller = host().check_caller();
     const std::string end = claim_prefix_end(kind_);
     const auto visit = [&](const keyspace::KeyValue& key) {

@@ -20,7 +20,7 @@ TEST(PoolBalance, AWorkerThatEndsIsAskedForAllItemsAtOnce) {
     PlannerWorld world;
     fill(world, 400, 2);
     if (how == "capacity") world.worker("w1", 1, 0);
-    if (how == "leaving") world.planner.remove_worker("w1");
+    if (how == "leaving") world.planner.remove_worker(world.now, "w1");
     if (how == "replaced") world.worker("w1", 11);
     (void)world.turn();
     EXPECT_EQ(world.planner.recalled_count(), 200U) << how;

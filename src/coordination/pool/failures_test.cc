@@ -35,22 +35,26 @@ TEST_F(PoolFailuresTest, AFailedItemGoesToAnotherWorkerIfOneHasRoom) {
   EXPECT_EQ(turn(), "+a>w1") << "both have failed it, and this one longer ago";
 }
 
-TEST_F(PoolFailuresTest, AHandOverThatIsAppliedInOneTurnEndsTheRowOfFailures) {
-  make("a");
-  worker("w1", 1);
-  settle();
-  give_back("a");
-  settle();
-  owners.at("a").next = "w1";
-  refresh_item("a");
-  owners.at("a") = {.token = ++revision, .lease = 1, .worker = "w1"};
-  refresh_item("a");
-  for (int failures = 1; failures < 3; ++failures) {
-    give_back("a");
-    ASSERT_EQ(turn(), "+a>w1") << "after " << failures;
-  }
-  give_back("a");
-  EXPECT_EQ(why("a"), "HELD_BACK");
+TEST_F(PoolFailuresTest, AWorkerThatIsSetAsideServesWhatNobodyElseHasRoomFor) {
+  worker("w1", 1, 5);
+  add_broken("w2", 2);
+  make(10);
+  run_for(1h);
+  EXPECT_EQ(planner.unserved()[v1::HELD_BACK], 0U);
+  broken.clear();
+  make("fresh");
+  EXPECT_EQ(turn(), "+fresh>w2");
+  run_for(1min);
+  EXPECT_EQ(planner.owned(), 11U);
+}
+
+TEST_F(PoolFailuresTest, AWorkerThatIsAwayGetsNothingAndKeepsWhatItHas) {
+  begin_with(4, 1);
+  planner.set_worker(now, "w1", {.lease = LeaseId(1), .record_written_at = {}, .capacity = 100, .is_away = true});
+  make("new");
+  EXPECT_EQ(turn(), "");
+  worker("w2", 2);
+  EXPECT_EQ(turn(), "+new>w2");
 }
 
 TEST_F(PoolFailuresTest, AProbeLeavesAHeavyItemAlone) {

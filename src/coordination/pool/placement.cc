@@ -23,6 +23,7 @@ std::vector<Planner::Step> Planner::take_steps(Instant now, size_t steps_max) {
   plan_again_at_ = kNever;
   process_deadlines(now);
   grant_free_items(now, steps, steps_max);
+  grant_to_last_choices(now, steps, steps_max);
   while (steps.size() < steps_max && !stale_items_.empty()) recall(now, stale_items_.heaviest(), nullptr, steps);
   recall_excess_items(now, steps, steps_max);
   rebalance(now, steps, steps_max);
@@ -82,9 +83,25 @@ void Planner::grant_free_items(Instant now, std::vector<Step>& steps, size_t ste
       reindex_worker(&next);
     }
   }
-  while (steps.size() < steps_max && !free_items_.empty() && has_room_anywhere()) {
-    Entry& entry = free_items_.heaviest();
+  const auto top_weight = [](const ItemList& items) { return items.empty() ? 0 : items.heaviest().second.weight; };
+  while (steps.size() < steps_max && !(free_items_.empty() && failed_items_.empty()) && has_room_anywhere()) {
+    Entry& entry = (top_weight(free_items_) > top_weight(failed_items_) ? free_items_ : failed_items_).heaviest();
     grant(entry, *choose_worker(now, entry, Room::kPromised), steps);
+  }
+}
+
+void Planner::grant_to_last_choices(Instant now, std::vector<Step>& steps, size_t steps_max) {
+  while (steps.size() < steps_max && !free_items_.empty() && !last_choices_.empty())
+    grant(free_items_.heaviest(), workers_.at(last_choices_.begin()->lease), steps);
+  const auto has_rested = [&](const LoadRank& rank) { return failures_.rested_at(rank.lease) <= now; };
+  while (steps.size() < steps_max && !failed_items_.empty()) {
+    const auto rested = std::ranges::find_if(last_choices_, has_rested);
+    if (rested == last_choices_.end()) {
+      for (const LoadRank& rank : last_choices_) plan_again_at(failures_.rested_at(rank.lease));
+      return;
+    }
+    // Such a worker's failures hold no item back. So the items draw lots, or a bad one could keep the only place.
+    grant(failed_items_.at(mix64(++failed_item_draws_) % failed_items_.size()), workers_.at(rested->lease), steps);
   }
 }
 
@@ -193,7 +210,7 @@ bool Planner::take_paced_move(Instant now) {
 
 // Each worker has a part of the budget of moves, so one that does not answer holds up no other.
 void Planner::rebalance(Instant now, std::vector<Step>& steps, size_t steps_max) {
-  if (!free_items_.empty() || !reserved_items_.empty()) return;
+  if (!free_items_.empty() || !failed_items_.empty() || !reserved_items_.empty()) return;
   // A worker that leaves for a restart keeps its items from the workers that they are counted for. Until it has
   // returned them all, the loads only look uneven.
   const auto has_left = [](const auto& each) { return !each.second.is_registered && each.second.owned_items > 0; };

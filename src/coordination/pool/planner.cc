@@ -62,6 +62,11 @@ bool Planner::ItemList::contains(const Entry& entry) const {
   return item.at < light.size() && light[item.at] == &entry;
 }
 
+Planner::Entry& Planner::ItemList::at(size_t index) const {
+  if (index < light.size()) return *light[index];
+  return *std::next(heavy.begin(), static_cast<ptrdiff_t>(index - light.size()))->second;
+}
+
 // ---- Workers ----
 
 Planner::WorkerState& Planner::worker_state_of(LeaseId lease, ByteView name) {
@@ -80,7 +85,7 @@ Planner::WorkerState* Planner::find_serving_worker(std::string_view name) const 
 
 Planner::Room Planner::room_of(const WorkerState& member) const {
   const uint32_t taken = member.owned_items + member.incoming_items;
-  if (member.takes_no_more || taken - member.promised_items >= capacity_of(member)) return Room::kNone;
+  if (!is_active(member) || taken - member.promised_items >= capacity_of(member)) return Room::kNone;
   return taken < capacity_of(member) && member.late_items == 0 ? Room::kSpare : Room::kPromised;
 }
 
@@ -88,9 +93,10 @@ Planner::Filing Planner::filing_of(const WorkerState& member) const {
   const bool has_movable_items = !member.movable_items.empty();
   // Moving a probe away would keep its worker from ever being cleared.
   const bool is_being_probed = member.is_set_aside && !member.young_items.empty();
+  const Room room = room_of(member);
   return {.rank = {.load = member.load, .weight = member.weight, .lease = member.lease},
-          .room = member.is_set_aside ? Room::kNone : room_of(member),
-          .is_donor = has_movable_items && !is_being_probed,
+          .room = member.is_set_aside ? std::min(room, Room::kLastChoice) : room,
+          .is_donor = has_movable_items && !is_being_probed && !member.is_away,
           .is_over_capacity = member.owned_items - member.outgoing_items > capacity_of(member) && has_movable_items,
           .is_active = is_active(member)};
 }
@@ -105,11 +111,10 @@ void Planner::reindex_worker(WorkerState* member) {
   };
   refile(available_workers_, was.room == Room::kSpare, filing.room == Room::kSpare);
   refile(promised_workers_, was.room == Room::kPromised, filing.room == Room::kPromised);
+  refile(last_choices_, was.room == Room::kLastChoice, filing.room == Room::kLastChoice);
   refile(donor_workers_, was.is_donor, filing.is_donor);
   if (filing.is_over_capacity && !was.is_over_capacity) over_capacity_workers_.insert(member->lease);
   if (!filing.is_over_capacity && was.is_over_capacity) over_capacity_workers_.erase(member->lease);
-  if (filing.is_active && !was.is_active) ++active_count_;
-  if (!filing.is_active && was.is_active) --active_count_;
   if (!member->is_registered && member->owned_items == 0 && member->incoming_items == 0) workers_.erase(member->lease);
 }
 
@@ -127,7 +132,10 @@ void Planner::set_settings(Instant now, const Settings& settings) {
   }
   std::vector<WorkerState*> all;
   for (auto& [lease, member] : workers_) all.push_back(&member);
-  for (WorkerState* const member : all) reindex_worker(member);
+  for (WorkerState* const member : all) {
+    if (member->is_registered) failures_.set_worker(now, member->who(), is_active(*member));
+    reindex_worker(member);
+  }
   review_workers();
 }
 
@@ -135,12 +143,13 @@ void Planner::set_worker(Instant now, const std::string& name, const WorkerRegis
   WorkerState* const before = find_serving_worker(name);
   WorkerState& member = worker_state_of(serving.lease, name);
   if (member.is_registered && member.name != name) serving_workers_.erase(member.name);
-  const bool had_room = member.filed.room != Room::kNone;
+  const bool had_room = member.filed.room > Room::kLastChoice;
   member.name = name;
   member.record_written_at = serving.record_written_at;
   member.capacity = serving.capacity;
   member.takes_no_more = serving.takes_no_more;
   member.is_drained = serving.is_drained;
+  member.is_away = serving.is_away;
   member.weight = serving.weight;
   member.outage_grace = serving.outage_grace;
   member.is_registered = true;
@@ -152,13 +161,14 @@ void Planner::set_worker(Instant now, const std::string& name, const WorkerRegis
     // A new session has taken over the worker's name, so the old session's items are recalled.
     REACHED(pool_worker_replaced);
     before->is_registered = false;
+    failures_.remove_worker(now, before->lease);
     reindex_worker(before);
   }
   // A restart may have mended a worker that gave its items back. It is no news about one that crashes.
-  const auto failures = worker_failures_.find(name);
-  if (is_new && failures != worker_failures_.end() && !failures->second.was_crash) worker_failures_.erase(failures);
+  if (is_new) failures_.forgive_orderly_restart(name);
+  failures_.set_worker(now, member.who(), is_active(member));
   review_workers();
-  const bool has_gained_room = !had_room && member.filed.room != Room::kNone;
+  const bool has_gained_room = !had_room && member.filed.room > Room::kLastChoice;
   if (!is_new && !has_gained_room) return;
   // The worker can take the items that were reserved for its name, and those that only one or two others have failed.
   std::vector<Entry*> freed;
@@ -173,12 +183,13 @@ void Planner::set_worker(Instant now, const std::string& name, const WorkerRegis
   for (Entry* const entry : freed) reconsider_withheld_item(now, *entry);
 }
 
-void Planner::remove_worker(const std::string& name) {
+void Planner::remove_worker(Instant now, const std::string& name) {
   const auto found = serving_workers_.find(name);
   if (found == serving_workers_.end()) return;
   WorkerState* const member = found->second;
   serving_workers_.erase(found);
   member->is_registered = false;
+  failures_.remove_worker(now, member->lease);
   reindex_worker(member);
   review_workers();
 }
@@ -219,7 +230,8 @@ void Planner::on_outage(Instant at) {
 Planner::ItemList& Planner::list_of(Item& item) {
   if (item.state == ItemState::kOwned) return item.owner->movable_items;
   if (item.state == ItemState::kStale) return stale_items_;
-  return item.next == nullptr ? free_items_ : reserved_items_;
+  if (item.next != nullptr) return reserved_items_;
+  return item.has_failed ? failed_items_ : free_items_;
 }
 
 void Planner::set_deadline(Entry& entry, Instant deadline) {
@@ -234,6 +246,8 @@ void Planner::enter_state(Entry& entry, ItemState state, Instant deadline) {
   Item& item = entry.second;
   item.state = state;
   item.is_unconfirmed = false;
+  item.has_failed =
+      state == ItemState::kFree && histories_.contains(&entry) && !histories_.at(&entry).failed_on.empty();
   switch (state) {
     case ItemState::kFree:
     case ItemState::kOwned:
@@ -314,14 +328,6 @@ bool Planner::has_item(ByteView name, Revision created) const {
   return found != nullptr && found->second.created == created;
 }
 
-void Planner::on_owned(ByteView name, bool is_recall) {
-  Entry* const entry = items_.find(name);
-  if (entry == nullptr) return;
-  if (is_recall) entry->second.was_recalled = true;
-  // The next return begins a new wait, even if it comes from the same session.
-  if (const auto history = histories_.find(entry); history != histories_.end()) history->second.previous_lease = {};
-}
-
 void Planner::set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
                        const std::optional<Loss>& recorded, uint32_t weight) {
   Entry* found = items_.find(name);
@@ -337,14 +343,13 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   Entry& entry = *found;
   Item& item = entry.second;
   const Item before = item;
-  const bool had_owner = before.owner != nullptr || before.was_recalled;
+  const bool had_owner = before.owner != nullptr;
   const std::string owner_before = before.owner == nullptr ? std::string() : before.owner->name;
   const auto history = histories_.find(&entry);
   const Instant due_before = history == histories_.end() ? kNever : history->second.deadline;
   leave_state(entry);
   item.created = created;
   item.weight = weight;
-  item.was_recalled = false;
   item.next = nullptr;
   if (before.owner != nullptr && (!owner || owner->token != before.token)) end_ownership(now, before);
   unrecorded_losses_.erase(entry.first);
@@ -356,11 +361,6 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
                          .failed_on = std::move(history->second.failed_on)};
     }
     const bool is_same = before.token == owner->token;
-    // A follower can apply a return and the next grant in one turn. That return may have ended the row of failures.
-    if (!is_same && had_owner && history != histories_.end()) {
-      history->second.early_owner_losses = 0;
-      history->second.failed_on.clear();
-    }
     item.owner = &worker_state_of(owner->lease, owner->worker);
     item.token = owner->token;
     if (!is_same) item.granted_at_seconds = cause == Cause::kLoadedAtRebuild ? 0 : seconds_of(now);
@@ -384,14 +384,13 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
     if (before.state == ItemState::kUntracked && now < unknown_until + settings_.delay) {
       histories_[&entry].owner_lost_at = unknown_until;
     }
-    // A worker can get an item and expire within one turn of the event loop. The planner then never sees the item as
-    // owned, but must still delay its reassignment.
+    // An item that expires while the pool is loading may have no known owner, and must still wait for its delay.
     const bool is_for_restart = recorded && recorded->kept_for != Duration();
     if (!is_for_restart && (had_owner || cause == Cause::kExpired))
       record_owner_loss(now, entry, before, owner_before, cause);
     // A restart is no loss. It ends a row of losses as any other return does, if the item was asked for or has lasted.
     if (is_for_restart && had_owner &&
-        (before.state == ItemState::kRecalling || before.was_recalled || !is_young(now, before.granted_at_seconds))) {
+        (before.state == ItemState::kRecalling || !is_young(now, before.granted_at_seconds))) {
       histories_[&entry].early_owner_losses = 0;
       histories_[&entry].failed_on.clear();
     }
@@ -418,7 +417,7 @@ void Planner::apply_recorded_loss(Entry& entry, const std::optional<Loss>& recor
     return;
   }
   ItemHistory& history = histories_[&entry];
-  // If the record names another session, this server has missed the return, and its own time is too early.
+  // If the record names another session, this server's own time is only that at which it loaded the pool.
   const bool has_own_time = history.owner_lost_at != Instant::min() && history.previous_lease == recorded->lease;
   history.owner_lost_at = has_own_time ? std::min(history.owner_lost_at, recorded->at) : recorded->at;
   if (!recorded->worker.empty()) history.previous_owner = recorded->worker;
@@ -436,7 +435,8 @@ void Planner::release_held_back(Instant now, ByteView name, std::string_view to)
   std::vector<Entry*> entries;
   if (Entry* const named = name.empty() ? nullptr : items_.find(name)) entries.push_back(named);
   if (name.empty()) {
-    while (!worker_failures_.empty()) clear_streak(std::string(worker_failures_.begin()->first));
+    failures_.forgive_all();
+    review_workers();
     for (const auto& [deadline, item] : item_deadlines_) entries.push_back(items_.find(item));
   }
   for (Entry* const entry : entries) {
@@ -590,9 +590,9 @@ Planner::UnservedCounts Planner::unserved() const {
   counts[v1::SERVED] = 0;  // this slot counted deleted items, which are not reported
   counts[v1::BEING_PLACED] += reserved_items_.size() + grants_in_flight_;
   if (has_room_anywhere()) {
-    counts[v1::BEING_PLACED] += free_items_.size();
+    counts[v1::BEING_PLACED] += free_items_.size() + failed_items_.size();
   } else {
-    counts[why_no_worker_is_available()] += free_items_.size();
+    counts[why_no_worker_is_available()] += free_items_.size() + failed_items_.size();
   }
   return counts;
 }

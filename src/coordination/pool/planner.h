@@ -26,7 +26,7 @@
 #include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/pool.pb.h"
-#include "coordination/work/failure_streak.h"
+#include "coordination/work/worker_failures.h"
 
 namespace conclave::coordination {
 
@@ -51,7 +51,8 @@ class Planner {
     bool is_registered = false;              // the worker's record exists
     bool takes_no_more = false;              // it lacks the permission, so it gets no new items
     bool is_drained = false;                 // its capacity is zero, but not by its own wish
-    bool is_set_aside = false;               // it fails its items, so it gets only probes
+    bool is_away = false;                    // its connection has closed, so it gets nothing and keeps what it has
+    bool is_set_aside = false;               // it fails its items, so it is the last choice
     uint32_t owned_items = 0;                // the number of items that the worker owns
     uint32_t outgoing_items = 0;             // owned items that are being recalled
     uint32_t late_items = 0;                 // outgoing items whose recall the leader has seen time out
@@ -97,19 +98,19 @@ class Planner {
     Duration outage_grace{};
     bool takes_no_more = false;
     bool is_drained = false;
+    bool is_away = false;
   };
   void set_worker(Instant now, const std::string& name, const WorkerRegistration& serving);
-  void remove_worker(const std::string& name);
+  void remove_worker(Instant now, const std::string& name);
   // No item is reserved for a worker that an operator has drained, whether it is present or not.
   void set_drained_name(Instant now, std::string_view name, bool is_drained);
   [[nodiscard]] bool keeps_items_for(std::string_view name) const;
   // Returns null if no worker serves under that name.
   [[nodiscard]] const Worker* find_worker(std::string_view name) const { return find_serving_worker(name); }
   // A `created` revision of zero means that the item does not exist. `recorded` is the loss that the state has.
+  // Each grant, recall and return needs a call of its own, in their order.
   void set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
                 const std::optional<Loss>& recorded = std::nullopt, uint32_t weight = 1);
-  // Reports a grant or a recall at once, because a busy server may read the item only after its return.
-  void on_owned(ByteView name, bool is_recall);
   // Returns an item that was ignored because the pool was full, if there is room for it now. Pass it to set_item().
   [[nodiscard]] std::optional<std::string> take_ignored_item();
   // The workers that exist now are not to blame for what they lose soon after `at`.
@@ -146,7 +147,7 @@ class Planner {
     return std::min(plan_again_at_, item_deadlines_.empty() ? kNever : item_deadlines_.begin()->first);
   }
   // Returns the workers whose streaks are long enough to set them aside, even if all others fail too.
-  [[nodiscard]] StreaksBySession failing_workers() const;
+  [[nodiscard]] StreaksBySession failing_workers() const { return failures_.failing_streaks(); }
 
   // ---- Status and metrics ----
   [[nodiscard]] size_t items() const { return items_.size(); }
@@ -197,7 +198,7 @@ class Planner {
     ItemState state = ItemState::kUntracked;
     bool is_unconfirmed = false;  // take_steps() set this state, and the keyspace has not confirmed it yet
     bool is_probe = false;        // it is meant for `next`, although that worker is set aside
-    bool was_recalled = false;    // since the last call of set_item()
+    bool has_failed = false;      // it is free, and its last owner has failed it
   };
   using Entry = std::pair<const std::string, Item>;
   // The items of one state. Those of weight 1 are in no order, and take constant time.
@@ -208,6 +209,7 @@ class Planner {
     void add(Entry& entry);
     void remove(const Entry& entry);
     [[nodiscard]] bool contains(const Entry& entry) const;
+    [[nodiscard]] Entry& at(size_t index) const;
     [[nodiscard]] size_t size() const { return light.size() + heavy.size(); }
     [[nodiscard]] bool empty() const { return size() == 0; }
     // Placing the heaviest first lets the light ones fill the gaps.
@@ -272,7 +274,8 @@ class Planner {
   };
   enum class Room : uint8_t {
     kNone,
-    kPromised,  // only for an item without an owner, because it is promised to recalled items or the worker is late
+    kLastChoice,  // the worker is set aside
+    kPromised,    // only for an item without an owner, because it is promised to recalled items or the worker is late
     kSpare,
   };
   // How a worker is filed in the planner's ordered sets and counters.
@@ -288,14 +291,7 @@ class Planner {
     ItemList movable_items;
     std::map<uint32_t, uint32_t> young_items;  // counts its items by granted_at_seconds, until they have lasted
     Filing filed;
-  };
-  // What the sessions of one worker's name have failed since one of them last kept an item.
-  struct WorkerFailures {
-    FailureStreak streak;
-    LeaseId lease;           // the session that failed last
-    bool was_crash = false;  // that session expired, so the streak passes on to the next
-    uint32_t probes = 0;
-    Instant at{};  // of the last failure or probe
+    [[nodiscard]] WorkerFailures::Who who() const { return {lease, name}; }
   };
   // The load per weight that the workers will have once the pool is balanced.
   struct Level {
@@ -311,7 +307,7 @@ class Planner {
     return member.is_registered && !settings_.is_being_deleted ? member.capacity : 0;
   }
   [[nodiscard]] bool is_active(const WorkerState& member) const {
-    return capacity_of(member) > 0 && !member.takes_no_more;
+    return capacity_of(member) > 0 && !member.takes_no_more && !member.is_away;
   }
   // Leaves out of account whether the worker is set aside.
   [[nodiscard]] Room room_of(const WorkerState& member) const;
@@ -338,10 +334,8 @@ class Planner {
   [[nodiscard]] static Instant first_item_lasts_at(const WorkerState& member);
   // Call this when an ownership ends, before the loss is recorded.
   void end_ownership(Instant now, const Item& before);
-  void clear_streak_if_an_item_lasted(Instant now, WorkerState& member);
+  void count_lasting_items(Instant now, WorkerState& member);
   void record_owner_loss(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause);
-  void count_failure(Instant now, const WorkerState& member, const std::string& item, bool is_crash);
-  void clear_streak(const std::string& worker);
   // Decides anew which workers are set aside.
   void review_workers();
   // Returns the sessions that should not get the item. An owner that has kept it for a minute has cleared it.
@@ -356,6 +350,7 @@ class Planner {
   void grant(Entry& entry, WorkerState& to, std::vector<Step>& steps);
   void recall(Instant now, Entry& entry, WorkerState* next, std::vector<Step>& steps);
   void grant_free_items(Instant now, std::vector<Step>& steps, size_t steps_max);
+  void grant_to_last_choices(Instant now, std::vector<Step>& steps, size_t steps_max);
   [[nodiscard]] size_t moving_max() const;
   void recall_excess_items(Instant now, std::vector<Step>& steps, size_t steps_max);
   [[nodiscard]] Level level_beside(const LoadRank& donor) const;
@@ -379,6 +374,8 @@ class Planner {
   Items items_;
   std::unordered_map<const Entry*, ItemHistory> histories_;
   ItemList free_items_;
+  ItemList failed_items_;  // free items with `has_failed`
+  uint64_t failed_item_draws_ = 0;
   ItemList reserved_items_;  // free items that are reserved for a particular worker
   ItemList stale_items_;
   // the deadlines of items that are withheld or being recalled
@@ -389,12 +386,12 @@ class Planner {
   std::map<std::string, WorkerState*, std::less<>> serving_workers_;
   Ranking available_workers_;  // those with Room::kSpare
   Ranking promised_workers_;   // those with Room::kPromised
+  Ranking last_choices_;       // those with Room::kLastChoice
   std::set<LoadRank, MostLoadedFirst> donor_workers_;
   std::set<std::string, std::less<>> drained_names_;
   std::set<LeaseId> over_capacity_workers_;
-  std::map<std::string, WorkerFailures, std::less<>> worker_failures_;  // by name
+  WorkerFailures failures_;
 
-  size_t active_count_ = 0;
   size_t weighted_count_ = 0;
   size_t owned_count_ = 0;
   size_t grants_in_flight_ = 0;

@@ -167,7 +167,7 @@ TEST(PlannerTest, ADelayHoldsForAnItemThatIsLostAsSoonAsItIsGiven) {
   ASSERT_EQ(world.planner.take_steps(world.now, 1).size(), 1U);
   world.worker("b", 2);
   // The grant and the expiry are applied in the same turn, so the planner sees the item only after both.
-  world.planner.remove_worker("a");
+  world.planner.remove_worker(world.now, "a");
   world.refresh_item("i1", Planner::Cause::kExpired);
   EXPECT_EQ(world.turn(), "");
   world.now += 1900ms;
@@ -240,7 +240,7 @@ TEST(PlannerTest, ARestartAfterALongRunEndsARowOfLosses) {
   EXPECT_EQ(grant("w", 3), "+a>w");
   world.now += 61s;
   world.owners.erase("a");
-  world.planner.remove_worker("w");
+  world.planner.remove_worker(world.now, "w");
   world.planner.set_item(world.now, "a", Revision(world.created.at("a")), std::nullopt, Planner::Cause::kOrdinaryChange,
                          Planner::Loss{.at = world.now, .worker = "w", .kept_for = 10s, .lease = LeaseId(3)});
   EXPECT_EQ(grant("w", 4), "+a>w");
@@ -257,7 +257,9 @@ TEST(PlannerTest, TheWaitForARestartDoesNotBeginAtAnEarlierLoss) {
     planner.set_item(began + 20s, "a", Revision(2), std::nullopt, Planner::Cause::kOrdinaryChange,
                      Planner::Loss{.at = began + 20s, .worker = "w", .kept_for = 10s, .lease = LeaseId(3)});
     EXPECT_EQ(planner.next_deadline(), began + 30s) << was_lost;
-    planner.on_owned("a", false);
+    planner.set_item(began + 30s, "a", Revision(2),
+                     Planner::Owner{.token = Revision(3), .lease = LeaseId(3), .worker = "w"},
+                     Planner::Cause::kOrdinaryChange);
     planner.set_item(began + 40s, "a", Revision(2), std::nullopt, Planner::Cause::kOrdinaryChange,
                      Planner::Loss{.at = began + 40s, .worker = "w", .kept_for = 10s, .lease = LeaseId(3)});
     EXPECT_EQ(planner.next_deadline(), began + 50s) << "the same session has returned it again";

@@ -75,7 +75,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
       } else {
         write_command(encode_create_pool(pool(), request().settings()));
       }
-    } else if (google::protobuf::util::MessageDifferencer::Equals(settings, request().settings())) {
+    } else if (has_named_settings(settings)) {
       v1::PoolCreated created;
       created.set_existed(true);
       answer(created.SerializeAsString());
@@ -90,6 +90,13 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
   void done() override { answer(v1::PoolCreated().SerializeAsString()); }
 
  private:
+  // A zero names nothing, so a service that creates its pool at each start does not trip over an operator's tuning.
+  [[nodiscard]] bool has_named_settings(const v1::PoolSettings& present) {
+    v1::PoolSettings wanted = present;
+    wanted.MergeFrom(request().settings());
+    return !present.ends() && google::protobuf::util::MessageDifferencer::Equals(present, wanted);
+  }
+
   int feature_level_polls_ = 0;
 };
 
@@ -325,6 +332,7 @@ class MoveItemCall final : public PoolCall<v1::MoveItem> {
   [[nodiscard]] static std::string why_no_room(const Planner::Worker& to, const std::optional<OwnedItem>& owner) {
     if (to.takes_no_more) return "lacks the permission to serve it";
     if (to.is_drained) return "is drained";
+    if (to.is_away) return "has lost its connection";
     if (to.capacity == 0) return "has a capacity of 0, as it does while it ends";
     const bool is_counted_already = owner && (owner->lease == to.lease || owner->next == to.name);
     if (is_counted_already || to.owned_items + to.incoming_items < to.capacity) return {};

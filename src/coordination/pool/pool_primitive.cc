@@ -30,11 +30,11 @@ void PoolPrimitive::on_applied(Instant now, const keyspace::Applied& applied) {
     pools_.on_record(now, view, change.key);
     review_.on_record(now, view, change.key);
   }
-  follow_events(applied);
+  follow_events(now, applied);
   pools_.after_entry(now, view, options_.pool_keys_per_turn);
 }
 
-void PoolPrimitive::follow_events(const keyspace::Applied& applied) {
+void PoolPrimitive::follow_events(Instant now, const keyspace::Applied& applied) {
   // Only an internal command can create a pool or assign an item.
   const bool is_internal = applied.reply.header.kind == keyspace::CommandKind::kInternal;
   if (applied.event_count == 0 || !(is_internal || pools_.needs_events() || items_.needs_events())) return;
@@ -45,8 +45,8 @@ void PoolPrimitive::follow_events(const keyspace::Applied& applied) {
     return;
   }
   const bool has_expired_sessions = is_expiry(applied) && !applied.effects.leases_ended.empty();
-  applied.events([this, has_expired_sessions](const keyspace::Version& event) {
-    pools_.on_event(event, has_expired_sessions);
+  applied.events([&](const keyspace::Version& event) {
+    pools_.on_event(now, backend_.view(), event, has_expired_sessions);
     items_.on_event(event);
   });
   items_.finish_entry();

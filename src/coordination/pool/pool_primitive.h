@@ -35,7 +35,7 @@ class PoolPrimitive final : public Primitive {
   }
 
  private:
-  void follow_events(const keyspace::Applied& applied);
+  void follow_events(Instant now, const keyspace::Applied& applied);
 
   const CoordinatorOptions& options_;
   SessionsBackend& backend_;

@@ -69,7 +69,7 @@ void Pools::check_workers(StateCheck& check, const std::string& name, const Plan
     const bool has_user = view.system_record(keyspace::session_user_key(session_of(record.lease))) != nullptr;
     const bool has_capacity = !written.is_drained && (is_allowed || !has_user);
     check.expect(worker->lease == record.lease && worker->record_written_at == record.last_write_index &&
-                     worker->weight == written.weight,
+                     worker->weight == written.weight && worker->is_away == is_away(view, record.lease),
                  "worker {} differs from its record", worker->name);
     check.expect(worker->capacity == (has_capacity ? written.capacity : 0) && worker->takes_no_more == !is_allowed,
                  "worker {} has the wrong capacity or permission", worker->name);
@@ -139,7 +139,8 @@ void Planner::check_state(StateCheck& check, const std::string& pool, const std:
   check.expect_count("weighted items", weighted_count_, totals.weighted);
   check.expect_count("recalled items", recalled_count_, totals.states[ItemState::kRecalling]);
   check.expect_count("grants in flight", grants_in_flight_, totals.states[ItemState::kGranting]);
-  check.expect_count("free items", free_items_.size(), totals.states[ItemState::kFree] - totals.reserved);
+  check.expect_count("free items", free_items_.size() + failed_items_.size(),
+                     totals.states[ItemState::kFree] - totals.reserved);
   check.expect_count("reserved items", reserved_items_.size(), totals.reserved);
   check.expect_count("stale items", stale_items_.size(), totals.states[ItemState::kStale]);
   check.expect_count("histories of items", histories_.size(), totals.histories);
@@ -205,6 +206,7 @@ void Planner::check_item_filing(StateCheck& check, const Entry& entry, Totals& t
   }
   if (item.state == ItemState::kStale) list = &stale_items_;
   if (item.state == ItemState::kFree) list = item.next == nullptr ? &free_items_ : &reserved_items_;
+  if (list == &free_items_ && item.has_failed) list = &failed_items_;
   if (list == &reserved_items_) ++totals.reserved;
   const auto history = histories_.find(&entry);
   if (history != histories_.end()) ++totals.histories;
@@ -222,12 +224,9 @@ void Planner::check_workers(StateCheck& check, Totals& totals) const {
   size_t serving = 0;
   size_t available = 0;
   size_t promised = 0;
-  size_t active = 0;
+  size_t last_choices = 0;
   size_t donors = 0;
   size_t over_capacity = 0;
-  const StreaksBySession failing = failing_workers();
-  const bool has_sound = std::ranges::any_of(
-      workers_, [&](const auto& each) { return is_active(each.second) && !failing.contains(each.first); });
   for (const auto& [lease, worker] : workers_) {
     const Totals::OfWorker& counted = totals.workers[&worker];
     check.expect(worker.owned_items == counted.owned && worker.incoming_items == counted.incoming &&
@@ -244,18 +243,17 @@ void Planner::check_workers(StateCheck& check, Totals& totals) const {
                      donor_workers_.contains(filing.rank) == filing.is_donor &&
                      over_capacity_workers_.contains(lease) == filing.is_over_capacity,
                  "worker {} is filed wrongly by load", worker.name);
-    check.expect(
-        !worker.is_registered || worker.is_set_aside == (filing.is_active && failing.contains(lease) && has_sound),
-        "the index is wrong about whether worker {} is set aside", worker.name);
+    check.expect(!worker.is_registered || worker.is_set_aside == failures_.is_set_aside(worker.who()),
+                 "the index is wrong about whether worker {} is set aside", worker.name);
     if (worker.is_registered) ++serving;
     if (filing.room == Room::kSpare) ++available;
     if (filing.room == Room::kPromised) ++promised;
-    if (filing.is_active) ++active;
+    if (filing.room == Room::kLastChoice) ++last_choices;
     if (filing.is_donor) ++donors;
     if (filing.is_over_capacity) ++over_capacity;
   }
   check.expect_count("workers whose room is promised", promised_workers_.size(), promised);
-  check.expect_count("active workers", active_count_, active);
+  check.expect_count("last choices", last_choices_.size(), last_choices);
   check.expect_count("serving workers", serving_workers_.size(), serving);
   check.expect_count("available workers", available_workers_.size(), available);
   check.expect_count("workers with movable items", donor_workers_.size(), donors);

@@ -37,7 +37,7 @@ Planner::Settings settings_of(const v1::PoolSettings& settings, const BalanceRec
 
 void Pools::begin_rebuild() {
   pools_.clear();
-  expired_items_.clear();
+  owner_changes_.clear();
   pending_changes_.clear();
   pools_to_load_.clear();
   pools_to_plan_.clear();
@@ -47,7 +47,7 @@ void Pools::begin_rebuild() {
   next_key_to_list_.assign(kPoolKeyPrefix);
 }
 
-void Pools::on_event(const keyspace::Version& event, bool expired) {
+void Pools::on_event(Instant now, const keyspace::View& view, const keyspace::Version& event, bool expired) {
   const ByteView key = event.key->bytes();
   if (key.starts_with(kPoolKeyPrefix)) {
     pending_changes_.push_back({.pool = std::string(key.substr(kPoolKeyPrefix.size())), .item = {}});
@@ -63,10 +63,19 @@ void Pools::on_event(const keyspace::Version& event, bool expired) {
       found->second->planner.has_item(name->item, Revision(event.create))) {
     return;
   }
-  if (is_owner && !event.is_tombstone())
-    found->second->planner.on_owned(name->item, !owner_value_of(event.value()).next.empty());
-  auto& to = is_owner && expired && event.is_tombstone() ? expired_items_ : pending_changes_;
-  to.push_back({.pool = found->first, .item = std::string(name->item)});
+  PendingChange changed{.pool = found->first, .item = std::string(name->item)};
+  if (!is_owner) return pending_changes_.push_back(std::move(changed));
+  Ownership ownership{.at = now};
+  if (!event.is_tombstone()) {
+    ownership.token = Revision(event.create);
+    ownership.lease = LeaseId(event.lease());
+    ownership.value = event.value();
+  } else if (expired) {
+    ownership.cause = Planner::Cause::kExpired;
+  } else {
+    ownership.loss = recorded_loss(now, view, changed);
+  }
+  owner_changes_.emplace_back(std::move(changed), std::move(ownership));
 }
 
 void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
@@ -143,7 +152,7 @@ void Pools::read_worker(Instant now, const keyspace::View& view, ByteView key, c
   const keyspace::Record* const record = view.system_record(key);
   WorkerRecord decoded;
   if (record == nullptr || !decode(record->value, decoded)) {
-    planner.remove_worker(worker);
+    planner.remove_worker(now, worker);
     return;
   }
   const bool is_allowed = may_work_(record->lease, name.pool);
@@ -159,7 +168,8 @@ void Pools::read_worker(Instant now, const keyspace::View& view, ByteView key, c
                       .weight = decoded.weight,
                       .outage_grace = outage_grace_of(view, record->lease),
                       .takes_no_more = !is_allowed,
-                      .is_drained = wants_items && (decoded.is_drained || decoded.capacity == 0)});
+                      .is_drained = wants_items && (decoded.is_drained || decoded.capacity == 0),
+                      .is_away = is_away(view, record->lease)});
 }
 
 void Pools::begin_load_phase(LoadPhase phase) {
@@ -197,18 +207,27 @@ void Pools::refresh_item(Instant now, const keyspace::View& view, const PendingC
     refresh_settings(now, view, changed.pool);
     return;
   }
+  if (const std::optional<keyspace::KeyValue> owned = view.get(ownership_key(changed.pool, changed.item))) {
+    tell_planner(
+        view, changed,
+        {.at = now, .cause = cause, .token = owned->create, .lease = owned->lease, .value = std::string(owned->value)});
+  } else {
+    tell_planner(view, changed, {.at = now, .cause = cause, .loss = recorded_loss(now, view, changed)});
+  }
+}
+
+void Pools::tell_planner(const keyspace::View& view, const PendingChange& changed, const Ownership& ownership) {
   const auto found = pools_.find(changed.pool);
   if (found == pools_.end()) return;
   pools_to_plan_.insert(found->first);
   const Revision created = item_created_at(view, changed.pool, changed.item);
   std::optional<Planner::Owner> owner;
-  const std::optional<keyspace::KeyValue> owned = view.get(ownership_key(changed.pool, changed.item));
-  if (owned) {
-    const OwnerValue value = owner_value_of(owned->value);
-    owner = {.token = owned->create, .lease = owned->lease, .worker = value.worker, .next = value.next};
+  if (ownership.token != Revision()) {
+    const OwnerValue value = owner_value_of(ownership.value);
+    owner = {.token = ownership.token, .lease = ownership.lease, .worker = value.worker, .next = value.next};
   }
   // While the pool is loading, the cause of a change is unknown unless we saw the session expire.
-  const bool is_known = found->second->is_loaded || cause == Planner::Cause::kExpired;
+  const bool is_known = found->second->is_loaded || ownership.cause == Planner::Cause::kExpired;
   Planner& planner = found->second->planner;
   uint32_t weight = 1;
   if (found->second->has_had_weights) {
@@ -219,8 +238,8 @@ void Pools::refresh_item(Instant now, const keyspace::View& view, const PendingC
       found->second->ended_weights.erase(changed.item);
     }
   }
-  planner.set_item(now, changed.item, created, owner, is_known ? cause : Planner::Cause::kLoadedAtRebuild,
-                   owner ? std::nullopt : recorded_loss(now, view, changed), weight);
+  planner.set_item(ownership.at, changed.item, created, owner,
+                   is_known ? ownership.cause : Planner::Cause::kLoadedAtRebuild, ownership.loss, weight);
   if (std::optional<std::string> ignored = planner.take_ignored_item()) {
     pending_changes_.push_back({.pool = found->first, .item = std::move(*ignored)});
   }
@@ -257,7 +276,7 @@ std::optional<std::string> Pools::read_losses(Instant now, const keyspace::View&
 }
 
 void Pools::after_entry(Instant now, const keyspace::View& view, size_t keys_max) {
-  if (expired_items_.size() + pending_changes_.size() <= keys_max) process_changes(now, view, keys_max);
+  if (owner_changes_.size() + pending_changes_.size() <= keys_max) process_changes(now, view, keys_max);
 }
 
 void Pools::work(Instant now, const keyspace::View& view, size_t keys_max) {
@@ -274,9 +293,9 @@ void Pools::work(Instant now, const keyspace::View& view, size_t keys_max) {
 
 size_t Pools::process_changes(Instant now, const keyspace::View& view, size_t keys_max) {
   const size_t before = keys_max;
-  for (; keys_max > 0 && !expired_items_.empty(); --keys_max) {
-    refresh_item(now, view, expired_items_.front(), Planner::Cause::kExpired);
-    expired_items_.pop_front();
+  for (; keys_max > 0 && !owner_changes_.empty(); --keys_max) {
+    tell_planner(view, owner_changes_.front().first, owner_changes_.front().second);
+    owner_changes_.pop_front();
   }
   for (; keys_max > 0 && !pending_changes_.empty(); --keys_max) {
     refresh_item(now, view, pending_changes_.front(), Planner::Cause::kOrdinaryChange);

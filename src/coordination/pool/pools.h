@@ -1,8 +1,8 @@
 // Keeps a Planner for every pool and turns its steps into commands. Every server maintains the planners, so that it can
 // report status and take over at once. Only the leader proposes commands (docs/internals/safety.md, rule 6).
 //
-// Events only queue the names of changed items. The items are read from the keyspace later, in batches, so the planner
-// always receives their current state.
+// Events are queued, and reach the planners in batches. Each change of an item's owner is kept with its cause and time,
+// so a busy server draws the same conclusions as an idle one. Other changes only name an item, which is read later.
 #pragma once
 
 #include <cstddef>
@@ -41,11 +41,11 @@ class Pools {
   void begin_rebuild();
   [[nodiscard]] bool needs_events() const { return !pools_.empty(); }
   // Queues the item that the event changed. `expired` is true if the event's entry expired sessions.
-  void on_event(const keyspace::Version& event, bool expired);
+  void on_event(Instant now, const keyspace::View& view, const keyspace::Version& event, bool expired);
   void on_record(Instant now, const keyspace::View& view, ByteView key);
   void on_outage(Instant now);
   [[nodiscard]] bool has_work() const {
-    return !expired_items_.empty() || !pending_changes_.empty() || is_loading() || next_loss_to_reread_;
+    return !owner_changes_.empty() || !pending_changes_.empty() || is_loading() || next_loss_to_reread_;
   }
   // Processes the queued changes after an entry, unless there are more than `keys_max`. Larger backlogs are left to
   // work(), because one turn of the event loop can apply thousands of entries.
@@ -68,14 +68,14 @@ class Pools {
     return leader_term_ == Term() || pool_deadlines_.empty() ? kNever : pool_deadlines_.begin()->first;
   }
   [[nodiscard]] bool has_decisions() const {
-    return leader_term_ != Term() && expired_items_.empty() && pending_changes_.empty() && !pools_to_plan_.empty();
+    return leader_term_ != Term() && owner_changes_.empty() && pending_changes_.empty() && !pools_to_plan_.empty();
   }
 
   // ---- Status and metrics ----
   // Returns null if the pool does not exist or is still being loaded.
   [[nodiscard]] const Planner* find(std::string_view pool) const;
   // Returns whether the planners have seen all entries that were applied.
-  [[nodiscard]] bool is_current() const { return expired_items_.empty() && pending_changes_.empty(); }
+  [[nodiscard]] bool is_current() const { return owner_changes_.empty() && pending_changes_.empty(); }
   void for_each(const std::function<void(const std::string& name, const Planner& planner)>& visit) const;
   void check_state(StateCheck& check) const;
 
@@ -96,12 +96,22 @@ class Pools {
     std::string pool;
     std::string item;  // empty if the pool's settings changed
   };
+  // What an item's ownership key and timer said at some time.
+  struct Ownership {
+    Instant at;
+    Planner::Cause cause = Planner::Cause::kOrdinaryChange;
+    Revision token;  // zero if the item had no owner
+    LeaseId lease;
+    std::string value;
+    std::optional<Planner::Loss> loss;
+  };
   enum class LoadPhase : uint8_t { kWorkers, kItems, kOwners, kLosses };
 
   [[nodiscard]] bool is_loading() const { return is_listing_pools_ || !pools_to_load_.empty(); }
   // Returns the number of changes processed.
   size_t process_changes(Instant now, const keyspace::View& view, size_t keys_max);
   void refresh_item(Instant now, const keyspace::View& view, const PendingChange& changed, Planner::Cause cause);
+  void tell_planner(const keyspace::View& view, const PendingChange& changed, const Ownership& ownership);
   void refresh_weight(const PoolItemName& item);
   void refresh_streak(Instant now, const keyspace::View& view, const FailingRecordKey& key);
   void refresh_worker(Instant now, const keyspace::View& view, ByteView key);
@@ -127,8 +137,8 @@ class Pools {
 
   std::map<std::string, std::unique_ptr<Pool>, std::less<>> pools_;
   uint64_t last_pool_number_ = 0;
-  std::deque<PendingChange>
-      expired_items_;  // items of expired sessions; processed first, so that their delay is applied
+  // These come first, because reading an item before them would show the planner an owner from its future.
+  std::deque<std::pair<PendingChange, Ownership>> owner_changes_;
   std::deque<PendingChange> pending_changes_;
   const Timers& timers_;
   WorkerPermissionCheck may_work_;

@@ -508,6 +508,24 @@ TEST_F(BusyPoolsTest, ARecallAndItsReturnInOneTurnAreNoFailure) {
   EXPECT_EQ(std::ranges::count_if(items, [&](const std::string& item) { return owner_of(item) == "w1 on 1"; }), 3);
 }
 
+TEST_F(BusyPoolsTest, GrantsAndFailuresInOneTurnAllCount) {
+  backend_.coordinator().set_leading(Term());
+  CommandBuilder grants;
+  CommandBuilder returns;
+  for (const char* const item : {"a", "b", "c"}) {
+    make(item);
+    grants.put(ownership_key("p", item), "w1", LeaseId(1));
+    returns.erase(ownership_key("p", item));
+  }
+  (void)round_trip(serve_of(1, 1, "w1"));
+  for (int round = 0; round < 3; ++round) {
+    for (const CommandBuilder& command : {grants, returns})
+      backend_.apply({.kind = keyspace::CommandKind::kInternal}, command.build());
+  }
+  backend_.settle();
+  EXPECT_EQ(backend_.coordinator().pools().find("p")->unserved()[v1::HELD_BACK], 3U);
+}
+
 TEST_F(PoolsTest, AServerThatStartsKnowsWhoIsSetAside) {
   backend_.level = kBalanceFeatureLevel;
   for (int i = 0; i < 10; ++i) make(fmt::format("i{}", i));

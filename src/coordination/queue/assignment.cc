@@ -18,6 +18,7 @@ namespace {
 constexpr size_t kDeadLetterEventCost = keyspace::kQueuedRevisionEventsMax / 4;
 // If a whole fleet fails, each retry would otherwise be offered to every consumer in search of a better one.
 constexpr size_t kBetterConsumersSoughtMax = 64;
+constexpr uint32_t kLastChoice = UINT32_MAX;
 // The end of a run releases the next at once. This is for the rare causes: the clocks, a new setting or a failed
 // command.
 constexpr Duration kHeldRunsReviewInterval = std::chrono::milliseconds(500);
@@ -33,7 +34,7 @@ struct Queues::Command {
   size_t events_left = 0;                             // the number of events that still fit
   std::set<LeaseId> guarded_consumers;                // the consumers whose records are already guarded
   std::set<std::string> dead_letters;                 // the keys that the command writes in dead-letter queues
-  std::map<const Queue*, uint32_t> shortest_streaks;  // of each queue's consumers, once that was needed
+  std::set<const Queue*> without_probes;              // the queues in which no probe is due
   RunChanges runs{view, feature_level};
 };
 
@@ -106,7 +107,7 @@ bool Queues::record_streaks(Command& out) {
   if (out.feature_level < kBalanceFeatureLevel) streaks_to_record_.clear();
   for (; !streaks_to_record_.empty(); streaks_to_record_.erase(streaks_to_record_.begin())) {
     const auto& [name, queue] = *queues_.find(*streaks_to_record_.begin());
-    if (add_failing_records(out.view, name, queue.failures.failing(), out.builder)) return true;
+    if (add_failing_records(out.view, name, queue.failures.failing_streaks(), out.builder)) return true;
   }
   return false;
 }
@@ -150,9 +151,7 @@ void Queues::clean_up_owners(Command& out) {
 bool Queues::may_start(Instant now, const QueueMap::value_type& entry) {
   const auto& [name, queue] = entry;
   if (!queue.is_loaded || queue.settings.paused()) return false;
-  if (!queue.waiting.has_next()) return false;
-  const size_t running_max = queue.settings.running_max();
-  if (running_max > 0 && queue.running.size() + queue.starts_in_flight >= running_max) return false;
+  if (!queue.waiting.has_next() || queue.is_at_running_max()) return false;
   const Instant opens_at = queue.starts.opens_at(queue.starts_in_flight);
   if (opens_at <= now) return true;
   // With starts in flight, their events make the queue be planned again.
@@ -160,60 +159,72 @@ bool Queues::may_start(Instant now, const QueueMap::value_type& entry) {
   return false;
 }
 
-ConsumerFailures::Trust Queues::trust_in(LeaseId lease, const QueueMap::value_type& entry, Command& out) {
+Queues::Choice Queues::choose_for_set_aside(LeaseId lease, QueueMap::value_type& entry, const Command& out) {
+  using enum Backlog::Kind;
   const auto& [name, queue] = entry;
-  if (queue.failures.count_of(lease) == 0) return ConsumerFailures::Trust::kFull;
-  const auto [shortest, is_new] = out.shortest_streaks.try_emplace(&queue);
-  if (is_new) shortest->second = queue.failures.shortest_among(consumers_.all_for(name));
-  if (const Instant until = queue.failures.awaits_healthy_worker_until(); shortest->second > 0 && out.now < until) {
-    shortest->second = 0;
-    rate_deadlines_.emplace(until, name);
+  Choice choice{.queue = &entry, .task = queue.waiting.next(kFresh, kFresh).task, .reluctance = kLastChoice};
+  if (choice.task != nullptr) return choice;
+  if (const Instant rested_at = queue.failures.rested_at(lease); out.now < rested_at) {
+    rate_deadlines_.emplace(rested_at, name);
+    return {};
   }
-  return queue.failures.trust_in(lease, shortest->second, attempts_max_of(queue.settings));
+  choice.task = queue.waiting.longest_ready_retry();
+  const Task* const suspect = queue.waiting.next(kSuspect, kSuspect).task;
+  if (suspect != nullptr && consumers_.at(lease).tasks < queue.waiting.runs_among_max_of(*suspect) &&
+      (choice.task == nullptr || suspect->ready_at < choice.task->ready_at)) {
+    choice.task = suspect;
+  }
+  if (choice.task == nullptr || out.feature_level >= kWorkersFeatureLevel) return choice;
+  // The worker's server may be of release 0.4, which would charge its failure.
+  const std::optional<keyspace::KeyValue> task = out.view.get(item_key(name, choice.task->name));
+  const uint32_t attempts = task ? record_with_loss(out.view, entry, *task).value_or(TaskRecord()).attempts : 0;
+  return attempts > 0 && attempts + 1 >= attempts_max_of(queue.settings) ? Choice() : choice;
 }
 
-// A failed attempt delays its task, so such a consumer gets only what the others have no room for, and a fresh task as
-// a probe. A retry serves as the probe only if there is no fresh task.
-Queues::Choice Queues::choose_for_set_aside(Instant now, LeaseId lease, QueueMap::value_type& entry) {
-  using enum Backlog::Kind;
-  const Queue& queue = entry.second;
-  const Instant probe_at = queue.failures.next_probe_at(lease);
-  const bool is_due = probe_at <= now;
-  const uint32_t streak = queue.failures.count_of(lease);
-  if (const Task* const fresh = queue.waiting.next(kFresh, kFresh).task)
-    return {.queue = &entry, .task = fresh, .reluctance = is_due ? 0 : streak, .is_probe = true};
-  const Task* const retry = queue.waiting.next(kRetry, kRetry).task;
-  if (retry != nullptr && is_due) return {.queue = &entry, .task = retry, .reluctance = streak, .is_probe = true};
-  if (retry != nullptr) rate_deadlines_.emplace(probe_at, entry.first);
-  return {};
+bool Queues::assign_probe(QueueMap::value_type& entry, Command& out) {
+  Queue& queue = entry.second;
+  if (queue.failures.failing().empty() || out.without_probes.contains(&queue)) return false;
+  const Task* const fresh = queue.waiting.next(Backlog::Kind::kFresh, Backlog::Kind::kFresh).task;
+  for (const LeaseId lease : queue.failures.failing()) {
+    if (fresh == nullptr || !consumers_.at(lease).rank || !queue.failures.is_set_aside(who(lease)) ||
+        out.now < queue.failures.next_probe_at(lease, 1)) {
+      continue;
+    }
+    const Choice choice = choose_task(lease, out);
+    if (choice.task != fresh) continue;
+    if (!admit_run(choice, out)) return true;
+    REACHED(queue_worker_probed);
+    queue.failures.on_probe(out.now, lease);
+    assign(choice, lease, out);
+    return true;
+  }
+  out.without_probes.insert(&queue);
+  return false;
 }
 
 // Takes from the consumer's highest-priority queue that has a task for it. If a suspect needs a worker with fewer
 // tasks, the least loaded consumer gets nothing, so that it drains while the others go on.
 Queues::Choice Queues::choose_task(LeaseId lease, Command& out) {
   using enum Backlog::Kind;
-  using Trust = ConsumerFailures::Trust;
   const Consumers::Consumer& consumer = consumers_.at(lease);
   for (const std::string& name : consumer.record.queues) {
     const auto found = queues_.find(name);
     if (found == queues_.end() || !may_start(out.now, *found)) continue;
-    const Trust trust = trust_in(lease, *found, out);
-    if (trust == Trust::kSetAside) {
-      if (const Choice choice = choose_for_set_aside(out.now, lease, *found); choice.task != nullptr) return choice;
+    const WorkerFailures& failures = found->second.failures;
+    if (failures.is_set_aside({lease, consumer.record.worker})) {
+      if (const Choice choice = choose_for_set_aside(lease, *found, out); choice.task != nullptr) return choice;
       continue;
     }
     const Backlog& waiting = found->second.waiting;
     if (const Task* const suspect = waiting.next(kSuspect, kSuspect).task) {
       if (consumer.tasks < waiting.runs_among_max_of(*suspect)) return {.queue = &*found, .task = suspect};
-      const auto may_run_it = [&](const auto& other) {
-        return trust_in(other.second, *found, out) != Trust::kSetAside;
-      };
+      const auto may_run_it = [&](const auto& other) { return !failures.is_set_aside(who(other.second)); };
       if (std::ranges::find_if(*consumers_.available_for(name), may_run_it)->second == lease) return {};
     }
-    const Backlog::Next next = waiting.next(kFresh, trust == Trust::kFull ? kLateRetry : kRetry);
+    const Backlog::Next next = waiting.next(kFresh, kRetry);
     if (next.task == nullptr) continue;
     // A retry had better go to a consumer that has not just failed, if one has room.
-    const uint32_t reluctance = next.kind == kFresh ? 0 : found->second.failures.count_of(lease);
+    const uint32_t reluctance = next.kind == kFresh ? 0 : failures.count_of(who(lease));
     return {.queue = &*found, .task = next.task, .reluctance = reluctance};
   }
   return {};
@@ -223,8 +234,8 @@ bool Queues::assign_next(const std::string& name, Command& out) {
   const Consumers::Available* const available = consumers_.available_for(name);
   const auto found = queues_.find(name);
   if (available == nullptr || found == queues_.end() || !may_start(out.now, *found)) return false;
-  const bool has_ordinary =
-      found->second.waiting.next(Backlog::Kind::kFresh, Backlog::Kind::kLateRetry).task != nullptr;
+  if (assign_probe(*found, out)) return true;
+  const bool has_ordinary = found->second.waiting.next(Backlog::Kind::kFresh, Backlog::Kind::kRetry).task != nullptr;
   Choice best;
   LeaseId best_lease;
   size_t sought = 0;
@@ -235,13 +246,12 @@ bool Queues::assign_next(const std::string& name, Command& out) {
       best_lease = lease;
     }
     if (best.task != nullptr && (best.reluctance == 0 || ++sought > kBetterConsumersSoughtMax)) break;
-    if (choice.task != nullptr || trust_in(lease, *found, out) == ConsumerFailures::Trust::kSetAside) continue;
+    if (choice.task != nullptr || found->second.failures.is_set_aside(who(lease))) continue;
     queues_behind_suspects_.insert(name);
     if (!has_ordinary) break;
   }
   if (best.task == nullptr) return false;
   if (!admit_run(best, out)) return true;
-  if (best.is_probe) best.queue->second.failures.on_probe(out.now, best_lease);
   assign(best, best_lease, out);
   return true;
 }
@@ -293,9 +303,10 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
     const keyspace::Record* const stored = out.view.system_record(record_key);
     out.builder.if_record_written_at(record_key, stored == nullptr ? LogIndex() : stored->last_write_index);
     // Records of earlier feature levels cannot mark a suspect, so there every lost task is charged.
-    const uint32_t company = out.feature_level < kTimersFeatureLevel ? 1 : loss->second.tasks;
-    const TaskRecord record = record_after_loss(task_record(out.view, name, *found), company);
-    if (company == 1 && record.attempts >= attempts_max_of(queue.settings) &&
+    TaskLoss lost = loss->second;
+    lost.tasks = out.feature_level < kTimersFeatureLevel ? 1 : lost.tasks;
+    const TaskRecord record = record_after_loss(task_record(out.view, name, *found), lost);
+    if (lost.costs_attempt() && record.attempts >= attempts_max_of(queue.settings) &&
         add_dead_letter(out.view, out.feature_level, name, *found, record.error, out.builder)) {
       REACHED(queue_task_buried);
       out.runs.on_end({.queue = name, .task = task.name}, v1::LastRun::DEAD);

@@ -54,6 +54,17 @@ Backlog::Next Backlog::next(Kind first, Kind last) const {
   return best;
 }
 
+const Backlog::Task* Backlog::longest_ready_retry() const {
+  // A key at its limit can have any number of retries.
+  size_t looks_left = 64;
+  for (auto at = retries_.begin(); at != retries_.end() && looks_left > 0; ++at, --looks_left) {
+    const Line& line = lines_.find(line_key_of(at->second->name))->second;
+    if (line.turns[static_cast<size_t>(Kind::kRetry)] == Turn()) continue;
+    return running_per_key_max_ == 1 ? first_of(line, Kind::kRetry) : at->second;
+  }
+  return next(Kind::kRetry, Kind::kRetry).task;
+}
+
 bool Backlog::has_next() const {
   return !std::ranges::all_of(turns_, &Turns::empty);
 }
@@ -67,7 +78,8 @@ void Backlog::add(const Task& task, Kind kind, uint32_t runs_among_max) {
                          std::get<Task>(*line.waiting.rbegin()) < task;
   if (const auto known = is_newest ? line.waiting.end() : find_in(line, task); known != line.waiting.end())
     erase_waiting(line, known);
-  line.waiting.emplace_hint(line.waiting.end(), kind, task);
+  const Task& added = std::get<Task>(*line.waiting.emplace_hint(line.waiting.end(), kind, task));
+  if (kind == Kind::kRetry) retries_[{added.ready_at, added.created, added.name}] = &added;
   ++size_;
   ++ready_counts_[task.ready_at];
   if (runs_among_max > 0) {
@@ -79,7 +91,9 @@ void Backlog::add(const Task& task, Kind kind, uint32_t runs_among_max) {
 }
 
 void Backlog::erase_waiting(Line& line, Waiting::const_iterator task) {
-  const auto count = ready_counts_.find(std::get<Task>(*task).ready_at);
+  const auto& [kind, erased] = *task;
+  if (kind == Kind::kRetry) retries_.erase({erased.ready_at, erased.created, erased.name});
+  const auto count = ready_counts_.find(erased.ready_at);
   if (--count->second == 0) ready_counts_.erase(count);
   line.waiting.erase(task);
   --size_;
@@ -170,6 +184,7 @@ bool erase_some(Backlog& backlog, size_t& count) {
     if (!erase_some(turns, count)) return false;
   }
   if (!erase_some(backlog.ready_counts_, count) || !erase_some(backlog.suspects_, count)) return false;
+  if (!erase_some(backlog.retries_, count)) return false;
   while (!backlog.lines_.empty()) {
     Backlog::Line& line = backlog.lines_.begin()->second;
     if (!erase_some(line.waiting, count) || !erase_some(line.retrying, count) || count == 0) return false;

@@ -42,10 +42,9 @@ class Backlog {
   enum class Kind : uint8_t {
     kFresh,  // no attempt has failed
     kRetry,
-    kLateRetry,  // it has few attempts left (consumer_failures.h)
     kSuspect,    // it has a `runs_among_max`, and so needs a worker that is nearly idle
   };
-  static constexpr size_t kKindCount = 4;
+  static constexpr size_t kKindCount = 3;
 
   // Zero means that tasks have no keys.
   explicit Backlog(uint32_t running_per_key_max = 0) : running_per_key_max_(running_per_key_max) {}
@@ -70,6 +69,8 @@ class Backlog {
   };
   // Returns the task whose turn it is, among the kinds from `first` to `last`.
   [[nodiscard]] Next next(Kind first, Kind last) const;
+  // Returns the retry that has been ready longest, so that an old task which always fails keeps no other from its turn.
+  [[nodiscard]] const Task* longest_ready_retry() const;
   [[nodiscard]] bool has_next() const;
   [[nodiscard]] uint32_t runs_among_max_of(const Task& task) const;
 
@@ -125,6 +126,8 @@ class Backlog {
   std::array<Turns, kKindCount> turns_;
   std::map<Instant, size_t> ready_counts_;  // the waiting tasks, by their ready_at
   std::map<Task, uint32_t> suspects_;       // with their runs_among_max
+  std::map<std::tuple<Instant, Revision, std::string_view>, const Task*>
+      retries_;  // by ready_at; they point into lines_
   size_t size_ = 0;
   uint64_t start_count_ = 0;
 };

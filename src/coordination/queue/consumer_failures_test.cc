@@ -8,7 +8,7 @@ namespace {
 
 class FailingConsumersTest : public QueuesTest {
  protected:
-  FailingConsumersTest() { backend_.level = kBalanceFeatureLevel; }
+  FailingConsumersTest() { backend_.level = kWorkersFeatureLevel; }
 
   // Session 1 has room for one task. Session 2 is busy with a long one.
   void begin(const std::string& attempts = "10", const std::string& more = "") {
@@ -36,9 +36,20 @@ class FailingConsumersTest : public QueuesTest {
   }
   std::string set_aside() {
     std::string out;
-    for (const v1::WorkerTrouble& each : backend_.coordinator().queues().workers_set_aside(backend_.now, "q"))
+    for (const v1::WorkerTrouble& each : backend_.coordinator().queues().workers_set_aside("q"))
       out += fmt::format("{} {} {}", each.worker(), each.count(), each.last());
     return out;
+  }
+  std::string wait_reason() {
+    return std::string(backend_.coordinator().queues().wait_reason(backend_.now, "q").reason);
+  }
+  std::string postpone(const std::string& task, uint64_t delay_ms) {
+    v1::SessionRequest request = operation_of(1);
+    request.mutable_postpone()->set_queue("q");
+    request.mutable_postpone()->set_task(task);
+    request.mutable_postpone()->set_token(token_of(task));
+    request.mutable_postpone()->set_delay_ms(delay_ms);
+    return answer_to(request);
   }
   void put_many(int count) {
     for (int i = 0; i < count; ++i) put(fmt::format("q/t{}", i));
@@ -62,12 +73,13 @@ TEST_F(FailingConsumersTest, ARetryGoesToAWorkerThatHasNotJustFailedIfOneHasRoom
   EXPECT_EQ(worker_of("a"), "w2") << "although it is more loaded";
 }
 
-TEST_F(FailingConsumersTest, AfterFiveFailuresAWorkerGetsFreshTasksAndProbes) {
+TEST_F(FailingConsumersTest, AWorkerThatIsSetAsideGetsFreshTasksAtOnceAndRetriesAfterARest) {
   begin();
   put_many(8);
-  EXPECT_EQ(fail_for(2s), 8);
+  EXPECT_EQ(fail_for(900ms), 8);
   EXPECT_EQ(set_aside(), "w1 8 t7");
-  EXPECT_EQ(fail_for(8s), 3);
+  EXPECT_EQ(wait_reason(), "SET_ASIDE");
+  EXPECT_EQ(fail_for(2500ms), 3);
   put("q/fresh");
   ASSERT_EQ(task_of(1), "fresh") << "the retries that wait do not block it";
   (void)done(1, "fresh", token_of("fresh"));
@@ -76,36 +88,78 @@ TEST_F(FailingConsumersTest, AfterFiveFailuresAWorkerGetsFreshTasksAndProbes) {
   EXPECT_EQ(backend_.record_keys().find("failing/"), std::string::npos);
 }
 
-TEST_F(FailingConsumersTest, NeitherProbesNorASecondBadWorkerNorARestartKillATask) {
+TEST_F(FailingConsumersTest, RetriesTakeTurnsAtAWorkerThatIsSetAside) {
+  begin();
+  put_many(4);
+  (void)fail_for(500ms);
+  std::set<std::string> tried;
+  for (int turn = 0; turn < 4; ++turn) {
+    backend_.advance(1min);
+    (void)failed(1, *tried.insert(task_of(1)).first);
+  }
+  EXPECT_EQ(tried, (std::set<std::string>{"t0", "t1", "t2", "t3"}));
+}
+
+TEST_F(FailingConsumersTest, ABadWorkerCostsThreeAttemptsEvenIfTheServerRestarts) {
   begin();
   put("q/a");
-  (void)fail_for(1min);
-  EXPECT_EQ(record_of("q", "a").attempts, 7U);
-  (void)consume(3, 1);
-  EXPECT_EQ(fail_for(1min, 3), 2);
-  (void)consume(3, 0);
+  (void)fail_for(10min);
+  EXPECT_EQ(record_of("q", "a").attempts, 3U);
+  EXPECT_EQ(fail_for(5min), 5) << "the longest rest is a minute";
   restart();
-  EXPECT_EQ(set_aside(), "w1 5 a");
-  backend_.advance(1min);
-  EXPECT_EQ(worker_of("a"), "none");
-  (void)done(2, "long", token_of("long"));
-  EXPECT_EQ(worker_of("a"), "w2");
+  EXPECT_GT(fail_for(1min), 0);
+  EXPECT_EQ(record_of("q", "a").attempts, 3U);
 }
 
-TEST_F(FailingConsumersTest, AProbeIsNeverALastAttempt) {
-  begin("2");
-  put_many(8);
-  EXPECT_EQ(fail_for(1min), 8);
+TEST_F(FailingConsumersTest, BeforeLevel10ItGetsNoLastAttempt) {
+  backend_.level = kBalanceFeatureLevel;
+  begin("4");
+  put("q/a");
+  EXPECT_EQ(fail_for(2min), 3);
 }
 
-TEST_F(FailingConsumersTest, TheLastHealthyWorkerHasAMinuteToRestart) {
-  begin("2");
-  put_many(8);
-  EXPECT_EQ(fail_for(1s), 8);
+TEST_F(FailingConsumersTest, TheLastHealthyWorkerHasADayToReturn) {
+  begin("4");
+  put("q/a");
+  (void)fail_for(1s);
   (void)consume(2, 0);
-  EXPECT_EQ(fail_for(55s), 0);
-  EXPECT_EQ(set_aside(), "w1 8 t7");
-  EXPECT_EQ(fail_for(10s), 8);
+  backend_.advance(23h);
+  EXPECT_GT(fail_for(2min), 0);
+  EXPECT_TRUE(exists("q/a"));
+  backend_.advance(1h);
+  (void)fail_for(2min);
+  EXPECT_TRUE(exists("q.dead/a"));
+}
+
+TEST_F(FailingConsumersTest, PostponingCostsNoAttemptIsNoFailureAndKeepsTheOrderOfAKey) {
+  begin("1", R"(,"running_per_key_max":1)");
+  put("q/k:first");
+  put("q/k:second");
+  for (int round = 0; round < 12; ++round) {
+    ASSERT_EQ(task_of(1), "k:first");
+    (void)postpone("k:first", 5000);
+    backend_.advance(4999ms);
+    EXPECT_EQ(wait_reason(), "PER_KEY_MAX");
+    backend_.advance(3ms);
+  }
+  EXPECT_EQ(record_of("q", "k:first").attempts, 0U);
+  EXPECT_EQ(set_aside(), "");
+  backend_.level = kBalanceFeatureLevel;
+  EXPECT_EQ(postpone("k:first", 1), "error NOT_YET");
+}
+
+TEST_F(FailingConsumersTest, OnlyTheSeventhLossInCompanyMakesSuspects) {
+  put_many(2);
+  for (int64_t session = 10; session < 17; ++session) {
+    stream_.open(session);
+    (void)consume(session, 8);
+    EXPECT_EQ(running(), "t0 t1");
+    expire(session);
+  }
+  (void)consume(1, 8);
+  EXPECT_EQ(running(), "t0");
+  EXPECT_EQ(wait_reason(), "CRASHES");
+  EXPECT_EQ(record_of("q", "t0").attempts, 0U);
 }
 
 TEST_F(FailingConsumersTest, DeadLettersCountAsFailures) {
@@ -114,6 +168,7 @@ TEST_F(FailingConsumersTest, DeadLettersCountAsFailures) {
   (void)fail_for(1s);
   EXPECT_EQ(set_aside(), "w1 5 t4");
   (void)consume(2, 10);
+  backend_.advance(1s);
   put("q/fresh");
   put("q/second");
   EXPECT_EQ(worker_of("fresh") + worker_of("second"), "w1w2") << "apart from a probe, the others' room is used first";
@@ -122,7 +177,7 @@ TEST_F(FailingConsumersTest, DeadLettersCountAsFailures) {
 TEST_F(FailingConsumersTest, TheOrderOfAKeyHoldsWhileItsRetryWaits) {
   begin("10", R"(,"running_per_key_max":1)");
   for (int i = 0; i < 5; ++i) put(fmt::format("q/k{}:first", i));
-  (void)fail_for(1s);
+  (void)fail_for(500ms);
   put("q/k0:second");
   EXPECT_EQ(task_of(1), "");
   put("q/other:first");
@@ -137,22 +192,23 @@ TEST_F(FailingConsumersTest, AWorkerAloneIsNeverSetAside) {
   EXPECT_TRUE(exists("q.dead/a"));
 }
 
-TEST_F(FailingConsumersTest, TheFirstSuccessAfterAnOutageClearsAllWorkers) {
+TEST_F(FailingConsumersTest, AfterAnOutageEachWorkerIsClearedByItsOwnSuccess) {
   begin("2");
   (void)failed(2, "long");
   put_many(30);
   for (int i = 0; i < 6; ++i) {
     for (const int64_t session : {1, 2}) (void)failed(session, task_of(session));
   }
-  const std::string task = task_of(1);
-  (void)done(1, task, token_of(task));
+  EXPECT_EQ(set_aside(), "");
+  for (const int64_t session : {1, 2}) (void)done(session, task_of(session), token_of(task_of(session)));
   EXPECT_EQ(set_aside(), "");
 }
 
 TEST_F(FailingConsumersTest, ANewSessionOfTheSameNameBeginsWithItsStreak) {
   begin();
   put_many(5);
-  (void)fail_for(1s);
+  (void)fail_for(500ms);
+  backend_.advance(1s);
   expire(1);
   v1::SessionRequest request = operation_of(3);
   request.mutable_consume()->add_queues("q");

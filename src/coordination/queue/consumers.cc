@@ -4,6 +4,7 @@
 #include <chrono>
 
 #include "coordination/common/outage.h"
+#include "coordination/work/pool_records.h"
 
 namespace conclave::coordination {
 namespace {
@@ -40,6 +41,8 @@ void Consumers::set_record(Instant now, const keyspace::View& view, LeaseId leas
     queues_to_plan_.insert(queue);
   }
   consumer.record = std::move(record);
+  // The caller of a Take needs no stream.
+  consumer.is_away = !consumer.record.take_wait_ms && is_away(view, lease);
   for (const std::string& queue : consumer.record.queues) by_queue_[queue].insert(lease);
   for (const std::string& queue : std::exchange(consumer.forbidden_queues, std::move(forbidden_queues))) {
     const auto count = forbidden_counts_.find(queue);
@@ -119,7 +122,7 @@ void Consumers::remove_from_available(LeaseId lease, Consumer& consumer) {
 }
 
 void Consumers::reindex(LeaseId lease, Consumer& consumer) {
-  uint32_t capacity = consumer.record.capacity;
+  uint32_t capacity = consumer.is_away ? 0 : consumer.record.capacity;
   if (!consumer.task_limits.empty()) capacity = std::min(capacity, *consumer.task_limits.begin());
   const bool has_room = consumer.tasks < capacity;
   if (has_room && consumer.rank == consumer.tasks) return;

@@ -28,6 +28,7 @@ class Consumers {
     ConsumerRecord record{.capacity = 0};       // the capacity is zero while the consumer has no record
     std::vector<std::string> forbidden_queues;  // those that it asks for without permission; not in `record`
     LogIndex record_written_at;
+    bool is_away = false;
     uint32_t tasks = 0;                   // including those that the command in flight assigns
     std::multiset<uint32_t> task_limits;  // the runs_among_max of its suspects
     Duration outage_grace{};

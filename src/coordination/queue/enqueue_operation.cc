@@ -106,7 +106,8 @@ void add_new_task(const keyspace::View& view, uint64_t feature_level, const Task
   }
   command.if_attached_to_lease(key, {}).put(key, task.payload, {});
   add_task_reset(view, name, command);
-  if (task.delay_ms > 0) add_task_delay(view, feature_level, name, nullptr, task.delay_ms, command);
+  if (task.delay_ms > 0)
+    add_task_delay(view, feature_level, name, nullptr, task_timer_ms(feature_level, task.delay_ms), command);
   if (unique_for_ms > 0) {
     command.put_record(unique_mark_key(name), encode_unique_mark(unique_for_ms), {});
   } else {

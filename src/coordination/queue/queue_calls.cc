@@ -37,13 +37,21 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   out.set_lacks_dead_letters(!view.namespaces().owns_dead_letters(name));
   if (!out.lacks_dead_letters()) out.set_dead(view.count(keyspace::KeyRange::of(dead, end)));
   const std::optional<Queues::Summary> summary = queues.summary(name);
-  if (!summary) return out;
+  if (!summary) {
+    // A list does not wait for a large queue to load. Until then, all its keys count as waiting.
+    const std::string tasks = item_key(name, {});
+    out.set_waiting(view.count(keyspace::KeyRange::of(tasks, claim_prefix_end(tasks))));
+    return out;
+  }
+  const Queues::WaitReason why = queues.wait_reason(now, name);
+  out.set_wait_reason(std::string(why.reason));
+  out.set_wait_message(std::string(why.message));
   out.set_waiting(static_cast<int64_t>(summary->waiting));
   out.set_running(static_cast<int64_t>(summary->running));
   out.set_later(static_cast<int64_t>(summary->delayed));
   out.set_workers(static_cast<int64_t>(summary->workers));
   out.set_workers_without_permission(static_cast<int64_t>(summary->workers_without_permission));
-  add_troubles(queues.workers_set_aside(now, name), troubles_max, *out.mutable_set_aside());
+  add_troubles(queues.workers_set_aside(name), troubles_max, *out.mutable_set_aside());
   out.set_oldest_ms(to_milliseconds(summary->longest_wait(now)));
   const std::string owned = ownership_key(name, summary->longest_running_task);
   const auto owner = summary->longest_running_task.empty() ? std::nullopt : view.get(owned);
@@ -106,17 +114,19 @@ class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
     const std::string_view fault = validate_settings(request().settings());
     if (!check(fault.empty(), fault) || !check_no_pool()) return true;
     existed_ = is_queue(view(), queue());
-    // Being paused is a state, which a service that creates its queue at each start must neither change nor trip over.
     const v1::QueueSettings present = queues().settings_of(view(), queue());
-    v1::QueueSettings wanted = request().settings();
-    if (!wanted.has_paused()) wanted.set_paused(present.paused());
+    v1::QueueSettings wanted = present;
+    wanted.MergeFrom(request().settings());
+    wanted.set_paused(present.paused() || wanted.paused());
+    // A service creates its queue at each start, and must neither undo nor trip over what an operator has done since.
+    const bool is_repeated = text_without_pause(wanted) == text_without_pause(present) ||
+                             text_without_pause(request().settings()) == kNoQueueSettings;
     if (!existed_ && room_for(view(), keyspace::Limit::kQueues, queue()) <= 0) {
       fail(native_error(kTooManyQueues));
-    } else if (text_without_pause(present) == kNoQueueSettings ||
-               text_without_pause(present) == text_without_pause(wanted)) {
-      store(wanted);
-    } else if (text_without_pause(wanted) == kNoQueueSettings) {
+    } else if (existed_ && is_repeated) {
       store(present);
+    } else if (text_without_pause(present) == kNoQueueSettings) {
+      store(wanted);
     } else {
       fail(native_error(GrpcCode::kFailedPrecondition, reason::kQueueDiffers,
                         fmt::format("the queue {} has other settings: {}", queue(), encode(present))));
@@ -165,9 +175,9 @@ class DescribeQueueCall final : public QueueCall<v1::DescribeQueue> {
  protected:
   bool run_step(uint32_t& units) override {
     if (!check_queue()) return true;
-    if (!queues().summary(queue())) {
+    if (!queues().is_current() || !queues().summary(queue())) {
       spend_budget(units, units);
-      return false;  // the queue is still loading, so try again in the next turn
+      return false;  // the index is behind, so try again in the next turn
     }
     answer(describe(queues(), view(), host().now(), queue(), kTroublesDescribedMax).SerializeAsString());
     return true;
@@ -203,6 +213,7 @@ class ListQueuesCall final : public DeclaredListCall<v1::ListQueues, v1::QueueLi
   explicit ListQueuesCall(InspectionHost& host) : DeclaredListCall(host, keyspace::Limit::kQueues) {}
 
  protected:
+  bool is_index_current() override { return host().queues().is_current(); }
   void add(const std::string& name, v1::QueueList& list) override {
     *list.add_queues() = describe(host().queues(), view(), host().now(), name, kTroublesListedMax);
   }

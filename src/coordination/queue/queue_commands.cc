@@ -38,6 +38,12 @@ void add_task_record(uint64_t feature_level, ByteView queue, const keyspace::Key
   command.put_record(task_record_key(queue, task_name_of(queue, task)), encode(record), {});
 }
 
+uint64_t task_timer_ms(uint64_t feature_level, uint64_t delay_ms) {
+  if (feature_level < kTimersFeatureLevel) return delay_ms;
+  const Duration length = without_drift_margin(std::chrono::milliseconds(delay_ms));
+  return static_cast<uint64_t>(std::chrono::ceil<std::chrono::milliseconds>(length).count());
+}
+
 void add_task_delay(const keyspace::View& view, uint64_t feature_level, const TaskName& name,
                     const keyspace::KeyValue* task, uint64_t delay_ms, CommandBuilder& command) {
   if (feature_level < kTimersFeatureLevel) {

@@ -17,6 +17,9 @@ void add_queue_sequencer_write(CommandBuilder& command);
 // The record applies until the task is put again.
 void add_task_record(uint64_t feature_level, ByteView queue, const keyspace::KeyValue& task, TaskRecord record,
                      CommandBuilder& command);
+// The replicated clock runs slow by its drift margin, which a task's delay does not need. Returns the time on that
+// clock which lasts `delay_ms` by the leader's own. Use it once, when a user's delay is first stored.
+[[nodiscard]] uint64_t task_timer_ms(uint64_t feature_level, uint64_t delay_ms);
 // Delays the task until the time has passed or the task is put again. `task` is null if this command puts it.
 void add_task_delay(const keyspace::View& view, uint64_t feature_level, const TaskName& name,
                     const keyspace::KeyValue* task, uint64_t delay_ms, CommandBuilder& command);

@@ -21,6 +21,9 @@ using enum keyspace::GrpcCode;
 
 constexpr Refusal kNotOwner{kFailedPrecondition, reason::kNotOwner,
                             "the session does not have the task under that token, or not any more"};
+constexpr Refusal kPostponeNotEnabled{kFailedPrecondition, reason::kNotYet,
+                                      "postponing a task needs feature level 10: upgrade all servers and, if the level "
+                                      "is held, run `conclave setting feature-level raise`"};
 // A task that the cluster's refusal failed waits at least this long, because no limit of attempts ends its retries.
 constexpr uint64_t kRefusedTaskDelayMsMin = 1000;
 constexpr uint64_t kFullQuotaTaskDelayMsMin = 5000;
@@ -36,7 +39,7 @@ v1::Consume consume_of(const v1::SessionRequest& request) {
   return consume;
 }
 
-// The task that a Done or Failed request refers to.
+// The task that a Done, Failed or Postpone request refers to.
 struct TaskReference {
   const std::string& queue;
   const std::string& task;
@@ -44,6 +47,8 @@ struct TaskReference {
 };
 TaskReference task_reference_of(const v1::SessionRequest& request) {
   if (request.has_done()) return {request.done().queue(), request.done().task(), request.done().token()};
+  if (request.has_postpone())
+    return {request.postpone().queue(), request.postpone().task(), request.postpone().token()};
   return {request.failed().queue(), request.failed().task(), request.failed().token()};
 }
 
@@ -164,13 +169,14 @@ std::optional<CommandBuilder> TakeOperation::stop_waiting(SessionId session) con
   return CommandBuilder().erase_record(consumer_record_key(lease_of(session)));
 }
 
-// ---- Done, Failed ----
+// ---- Done, Failed, Postpone ----
 
 std::string_view EndTaskOperation::validate(const v1::SessionRequest& request) const {
   const TaskReference claimed = task_reference_of(request);
   if (const std::string_view fault = validate_task_name(claimed.queue, claimed.task); !fault.empty()) return fault;
   if (claimed.token <= 0) return "a token must be positive";
   if (request.failed().error().size() > kTaskErrorBytesMax) return "an error has at most 256 bytes";
+  if (request.postpone().delay_ms() > kTaskDelayMsMax) return "the delay must not exceed 30 days";
   return request.failed().retry_after_ms() > kTaskDelayMsMax ? "the retry delay must not exceed 30 days"
                                                              : std::string_view();
 }
@@ -183,6 +189,8 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
   const auto& [queue, name, token] = task_reference_of(context.request);
   const keyspace::View& view = backend_.view();
   if (view.get(pool_key(queue))) return context.is_state_current ? Plan(kIsAPool) : Plan(NeedsReadRound{});
+  if (context.request.has_postpone() && backend_.feature_level() < kWorkersFeatureLevel)
+    return context.is_state_current ? Plan(kPostponeNotEnabled) : Plan(NeedsReadRound{});
   const std::string owner = ownership_key(queue, name);
   const std::string key = item_key(queue, name);
   const std::string record_key = task_record_key(queue, name);
@@ -205,7 +213,11 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
     add_completion({.queue = queue, .task = name}, *task, command);
   } else {
     command.if_record_written_at(record_key, record == nullptr ? LogIndex() : record->last_write_index);
-    add_failure(context.request.failed(), *task, command);
+    if (context.request.has_postpone()) {
+      add_postponement(context.request.postpone(), *task, command);
+    } else {
+      add_failure(context.request.failed(), *task, command);
+    }
   }
   return command;
 }
@@ -224,6 +236,21 @@ void EndTaskOperation::add_completion(const TaskName& name, const keyspace::KeyV
   if (unique_for_ms > 0) add_done_timer(name, unique_for_ms, command);
 }
 
+// The record lets the task hold back the younger ones of its key, as a retry does.
+void EndTaskOperation::add_postponement(const v1::Postpone& postpone, const keyspace::KeyValue& task,
+                                        CommandBuilder& command) const {
+  const keyspace::View& view = backend_.view();
+  const uint64_t level = backend_.feature_level();
+  const TaskName name{.queue = postpone.queue(), .task = postpone.task()};
+  const TaskRecord before = task_record(view, name.queue, task);
+  REACHED(queue_task_postponed);
+  add_task_reset(view, name, command);
+  add_task_record(level, name.queue, task, {.attempts = before.attempts, .error = before.error, .is_postponed = true},
+                  command);
+  if (postpone.delay_ms() > 0)
+    add_task_delay(view, level, name, &task, task_timer_ms(level, postpone.delay_ms()), command);
+}
+
 void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::KeyValue& task,
                                    CommandBuilder& command) const {
   const keyspace::View& view = backend_.view();
@@ -234,7 +261,11 @@ void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::Key
   const bool is_quota_full = backend_.is_quota_full(name.queue);
   const keyspace::Namespace* const space = view.namespaces().of_name(name.queue);
   const bool is_closed = space != nullptr && (space->is_closed || space->move.blocks_writes());
-  const bool is_counted = !failed.was_refused() && (failed.do_not_retry() || !(is_quota_full || is_closed));
+  const bool is_own_fault = !failed.was_refused() && (failed.do_not_retry() || !(is_quota_full || is_closed));
+  const std::optional<keyspace::KeyValue> owner = view.get(ownership_key(name.queue, name.task));
+  const bool is_spared = owner && !failed.do_not_retry() &&
+                         queues_.spares_tasks_of(failed.queue(), {owner->lease, std::string(owner->value)});
+  const bool is_counted = is_own_fault && !is_spared;
   // The worker has survived the task, so that is no suspect any more.
   const TaskRecord record{.attempts = task_record(view, name.queue, task).attempts + (is_counted ? 1 : 0),
                           .error = failed.error()};
@@ -245,7 +276,7 @@ void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::Key
   const uint64_t seed = keyspace::hash_bytes(task.key, static_cast<uint64_t>(failed.token()));
   uint64_t delay_ms =
       failed.has_retry_after_ms() ? failed.retry_after_ms() : retry_delay_ms_of(settings, record.attempts, seed);
-  if (!is_counted) {
+  if (!is_own_fault) {
     REACHED(queue_failure_not_counted);
     delay_ms = std::max(delay_ms, is_quota_full ? kFullQuotaTaskDelayMsMin : kRefusedTaskDelayMsMin);
   }
@@ -253,7 +284,7 @@ void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::Key
   if (is_last) delay_ms = std::max(retry_delay_ms_of(settings, UINT32_MAX, seed), kFullQuotaTaskDelayMsMin);
   add_task_reset(view, name, command);
   add_task_record(level, name.queue, task, record, command);
-  if (delay_ms > 0) add_task_delay(view, level, name, &task, delay_ms, command);
+  if (delay_ms > 0) add_task_delay(view, level, name, &task, task_timer_ms(level, delay_ms), command);
 }
 
 Outcome EndTaskOperation::on_applied(const OperationContext& context, bool) {

@@ -53,6 +53,7 @@ class EndTaskOperation final : public Operation {
 
  private:
   void add_completion(const TaskName& name, const keyspace::KeyValue& task, CommandBuilder& command) const;
+  void add_postponement(const v1::Postpone& postpone, const keyspace::KeyValue& task, CommandBuilder& command) const;
   void add_failure(const v1::Failed& failed, const keyspace::KeyValue& task, CommandBuilder& command) const;
 
   SessionsBackend& backend_;

@@ -30,6 +30,8 @@ QueuePrimitive::QueuePrimitive(const SessionParts& parts, SessionItems& items)
   parts.operations.add(v1::SessionRequest::kTake, std::make_unique<TakeOperation>(parts.backend, items));
   parts.operations.add(v1::SessionRequest::kDone, std::make_unique<EndTaskOperation>(parts.backend, items, queues_));
   parts.operations.add(v1::SessionRequest::kFailed, std::make_unique<EndTaskOperation>(parts.backend, items, queues_));
+  parts.operations.add(v1::SessionRequest::kPostpone,
+                       std::make_unique<EndTaskOperation>(parts.backend, items, queues_));
   parts.operations.add(v1::SessionRequest::kEnqueue, std::make_unique<EnqueueOperation>(parts.backend, queues_));
   parts.operations.add(v1::SessionRequest::kEnqueueMany, std::make_unique<EnqueueOperation>(parts.backend, queues_));
 }
@@ -42,7 +44,7 @@ void QueuePrimitive::on_applied(Instant now, const keyspace::Applied& applied) {
   }
   queues_.record_revision_time(now, view.revision());
   follow_events(now, applied);
-  queues_.after_entry(backend_.view(), options_.pool_keys_per_turn);
+  queues_.after_entry(view, backend_.feature_level(), options_.pool_keys_per_turn);
   // A Take whose registration has gone without a task registers again.
   for (const keyspace::RecordChange& change : applied.effects.records) {
     const std::optional<LeaseId> lease = change.deleted ? parse_consumer_record_key(change.key) : std::nullopt;
@@ -127,7 +129,7 @@ void QueuePrimitive::add_metrics(const keyspace::Store& store, Instant now, std:
   add("worker_failures", "Attempts that a worker which is set aside has failed in a row.",
       [](const std::string& /*queue*/, const Summary& /*standing*/) {});
   queues_.for_each([&](const std::string& queue, const Summary&) {
-    add_trouble_metrics(queues_.workers_set_aside(now, queue),
+    add_trouble_metrics(queues_.workers_set_aside(queue),
                         fmt::format("conclave_queue_worker_failures{{queue=\"{}\"", escape_label(queue)), out);
   });
   add("paused", "Whether a queue is paused.", [&](const std::string& queue, const Summary& standing) {

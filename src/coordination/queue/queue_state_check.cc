@@ -112,11 +112,10 @@ void Queues::check_other_tasks(StateCheck& check, const QueueMap::value_type& en
       check.expect(queue.waiting.is_retrying(task), "task {} does not hold back its key", name);
     } else if (const std::optional<Backlog::Kind> kind = queue.waiting.kind_of(task)) {
       ++waiting;
-      TaskRecord record = task_record(view, entry.first, key);
-      if (loss != queue.losses.end()) record = record_after_loss(std::move(record), loss->second.tasks);
-      check.expect(queue.waiting.runs_among_max_of(task) == enforced_runs_among_max(record),
+      const std::optional<TaskRecord> record = record_with_loss(view, entry, key);
+      check.expect(queue.waiting.runs_among_max_of(task) == (record ? enforced_runs_among_max(*record) : 0),
                    "the index is wrong about whether {} is a suspect", name);
-      check.expect(kind == kind_of_task(record, attempts_max_of(queue.settings)), "task {} is of the wrong kind", name);
+      check.expect(kind == kind_of_task(record), "task {} is of the wrong kind", name);
     } else {
       check.expect(is_in_flight(entry.first, name), "task {} is not in the index", name);
     }
@@ -155,13 +154,17 @@ void Backlog::check_state(StateCheck& check, const std::vector<std::string_view>
   }
   std::map<Instant, size_t> ready_counts;
   size_t waiting = 0;
+  size_t retries = 0;
   size_t turns = 0;
   for (const auto& [key, line] : lines_) {
     const auto counted = running_by_key.extract(key);
     check.expect(line.running == (counted ? counted.mapped() : 0), "line '{}' miscounts its running tasks", key);
     check.expect(!line.waiting.empty() || !line.retrying.empty() || line.running > 0, "line '{}' is left over", key);
     waiting += line.waiting.size();
-    for (const auto& [kind, task] : line.waiting) ++ready_counts[task.ready_at];
+    for (const auto& [kind, task] : line.waiting) {
+      ++ready_counts[task.ready_at];
+      if (kind == Kind::kRetry) ++retries;
+    }
     check.expect(line.turns == offers_of(line), "line '{}' is filed wrongly", key);
     for (size_t kind = 0; kind < kKindCount; ++kind) {
       if (line.turns[kind] == Turn()) continue;
@@ -175,6 +178,7 @@ void Backlog::check_state(StateCheck& check, const std::vector<std::string_view>
   }
   check.expect_count("keys that run tasks and have no line", running_by_key.size(), 0);
   check.expect_count("tasks in lines", size_, waiting);
+  check.expect_count("retries", retries_.size(), retries);
   size_t filed_turns = 0;
   for (const Turns& of_kind : turns_) filed_turns += of_kind.size();
   check.expect_count("turns", filed_turns, turns);
@@ -217,7 +221,8 @@ void Consumers::check_state(StateCheck& check, const WorkerPermissionCheck& may_
                  "session {} differs from its record or its permissions", lease.value());
     check.expect(consumer.tasks == should.tasks && consumer.task_limits == should.task_limits,
                  "session {} miscounts its tasks", lease.value());
-    const bool has_room = should.tasks < should.record.capacity &&
+    const bool has_room = (should.record.take_wait_ms || !is_away(check.view(), lease)) &&
+                          should.tasks < should.record.capacity &&
                           (should.task_limits.empty() || should.tasks < *should.task_limits.begin());
     check.expect(consumer.rank == (has_room ? std::optional(should.tasks) : std::nullopt),
                  "session {} has the wrong rank", lease.value());

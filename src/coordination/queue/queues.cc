@@ -60,9 +60,12 @@ void Queues::on_event(Instant now, const keyspace::Version& event, bool expired)
     found->second.starts.record_start(now);
   } else if (expired && before != nullptr && !consumers_.is_excused(now, LeaseId(before->lease()))) {
     REACHED(queue_task_lost);
-    Loss& loss = found->second.losses[changed.task] = {.token = Revision(before->create)};
-    losses_in_entry_[LeaseId(before->lease())].push_back(&loss);
-    found->second.failures.on_crash(LeaseId(before->lease()), before->value(), changed.task);
+    const std::string worker(before->value());
+    const WorkerFailures::Who lost{LeaseId(before->lease()), worker};
+    TaskLoss& loss = found->second.losses[changed.task] = {.token = Revision(before->create),
+                                                           .is_spared = spares_tasks_of(found->first, lost)};
+    losses_in_entry_[lost.lease].push_back(&loss);
+    found->second.failures.on_crash(now, lost, changed.task);
   }
   queue_change(std::move(changed));
 }
@@ -98,9 +101,9 @@ void Queues::on_record(Instant now, const keyspace::View& view, ByteView key) {
     const auto found = queues_.find(failing->name);
     if (found == queues_.end()) return;
     streaks_to_record_.insert(found->first);
-    // The leader knows better than its own record.
-    if (leader_term_ == Term())
-      found->second.failures.set_recorded_streak(failing->lease, recorded_streak(view, *failing));
+    // The leader knows better than its own record, and the end of a session does not end a streak of crashes.
+    if (leader_term_ == Term() && view.lease(failing->lease))
+      found->second.failures.set_recorded_streak(now, failing->lease, recorded_streak(view, *failing));
     return;
   }
   std::optional<TaskName> name = parse_task_record_key(key, kTaskRecordPrefix);
@@ -123,26 +126,28 @@ void Queues::refresh_consumer(Instant now, const keyspace::View& view, LeaseId l
       forbidden.push_back(std::move(queue));
     }
   }
-  for (const std::string& queue : decoded.queues) {
-    const auto found = queues_.find(queue);
-    if (found == queues_.end() || consumers_.all_for(queue).contains(lease)) continue;
-    found->second.failures.on_new_consumer(view, lease, decoded.worker);
-    note_streaks(*found);
-  }
-  if (consumers_.contains(lease)) {
-    for (const std::string& queue : consumers_.at(lease).record.queues) {
-      const auto found = queues_.find(queue);
-      if (found != queues_.end() && std::ranges::count(decoded.queues, queue) == 0)
-        found->second.failures.on_consumer_leaving(now, lease, consumers_.all_for(queue));
-    }
-  }
+  std::vector<std::string> concerned = decoded.queues;
+  if (consumers_.contains(lease)) std::ranges::copy(consumers_.at(lease).record.queues, std::back_inserter(concerned));
   consumers_.set_record(now, view, lease, std::move(decoded), std::move(forbidden),
                         record == nullptr ? LogIndex() : record->last_write_index, loaded);
+  for (const std::string& queue : concerned) {
+    const auto found = queues_.find(queue);
+    if (found == queues_.end()) continue;
+    if (consumers_.all_for(queue).contains(lease)) {
+      found->second.failures.set_worker(now, who(lease), !consumers_.at(lease).is_away);
+    } else {
+      found->second.failures.remove_worker(now, lease);
+    }
+    note_streaks(*found);
+  }
 }
 
-void Queues::after_entry(const keyspace::View& view, size_t keys_max) {
+void Queues::after_entry(const keyspace::View& view, uint64_t feature_level, size_t keys_max) {
   for (const auto& [lease, losses] : losses_in_entry_) {
-    for (Loss* const loss : losses) loss->tasks = static_cast<uint32_t>(losses.size());
+    for (TaskLoss* const loss : losses) {
+      loss->tasks = static_cast<uint32_t>(losses.size());
+      loss->has_counter = feature_level >= kWorkersFeatureLevel;
+    }
   }
   losses_in_entry_.clear();
   if (pending_changes_.size() <= keys_max) process_changes(view, keys_max);
@@ -178,16 +183,14 @@ void Queues::declare_queue(Instant now, ByteView name, ByteView settings) {
   Queue& queue = found->second;
   if (!is_new && queue.settings_text == settings) return;
   queue.settings_text = settings;
-  const uint32_t attempts_before = attempts_max_of(queue.settings);
   queue.settings = decode_queue_settings(settings);
   queue.starts.set_rate(queue.settings.starts_per_second());
   if (is_new && is_listing_queues_) queue.starts.assume_full(now);
   queues_to_plan_.insert(found->first);
-  if (!is_new && queue.settings.running_per_key_max() == queue.waiting.running_per_key_max() &&
-      attempts_max_of(queue.settings) == attempts_before) {
-    return;
-  }
-  // The tasks are sorted into other lines and kinds by loading them again, in slices.
+  if (!is_new && queue.settings.running_per_key_max() == queue.waiting.running_per_key_max()) return;
+  for (const LeaseId lease : consumers_.all_for(name))
+    queue.failures.set_worker(now, who(lease), !consumers_.at(lease).is_away);
+  // The tasks are sorted into other lines by loading them again, in slices.
   discard_tasks(*found);
   queue.waiting = Backlog(queue.settings.running_per_key_max());
   for (const auto& [token, task] : queue.running_by_token) queue.waiting.on_started(task, token);
@@ -232,7 +235,22 @@ v1::QueueSettings Queues::settings_of(const keyspace::View& view, ByteView queue
   return is_parsed ? known->second.settings : decode_queue_settings(declared->value);
 }
 
+// With one attempt, its user wants no task to run twice.
+bool Queues::spares_tasks_of(const std::string& queue, WorkerFailures::Who worker) const {
+  const auto found = queues_.find(queue);
+  return found != queues_.end() && attempts_max_of(found->second.settings) > 1 &&
+         found->second.failures.spares_work(changed_at_, worker);
+}
+
 // ---- Tasks ----
+
+std::optional<TaskRecord> Queues::record_with_loss(const keyspace::View& view, const QueueMap::value_type& entry,
+                                                   const keyspace::KeyValue& task) {
+  std::optional<TaskRecord> record = find_task_record(view, entry.first, task);
+  const auto loss = entry.second.losses.find(task_name_of(entry.first, task));
+  if (loss == entry.second.losses.end()) return record;
+  return record_after_loss(record.value_or(TaskRecord()), loss->second);
+}
 
 void Queues::refresh_task(const keyspace::View& view, const PendingChange& changed) {
   const auto found = queues_.find(changed.queue);
@@ -247,11 +265,8 @@ void Queues::refresh_task(const keyspace::View& view, const PendingChange& chang
   queues_to_plan_.insert(found->first);
 
   // A loss is over when the task runs again, and does not concern a task that was put since.
-  auto loss = queue.losses.find(name);
-  if (loss != queue.losses.end() && (owner || !task || task->mod > loss->second.token)) {
-    queue.losses.erase(loss);
-    loss = queue.losses.end();
-  }
+  const auto loss = queue.losses.find(name);
+  if (loss != queue.losses.end() && (owner || !task || task->mod > loss->second.token)) queue.losses.erase(loss);
   Task listed{.created = key ? key->create : Revision(), .name = name};
   if (changed.created != Revision() && changed.created != listed.created) {
     queue.waiting.remove({.created = changed.created, .name = name});
@@ -274,9 +289,8 @@ void Queues::refresh_task(const keyspace::View& view, const PendingChange& chang
     const auto later = queue.ready_later.find(name);
     listed.ready_at =
         later != queue.ready_later.end() ? later->second : changed_at_ - age_of(changed_at_, task->create);
-    TaskRecord record = task_record(view, changed.queue, *task);
-    if (loss != queue.losses.end()) record = record_after_loss(std::move(record), loss->second.tasks);
-    queue.waiting.add(listed, kind_of_task(record, attempts_max_of(queue.settings)), enforced_runs_among_max(record));
+    const std::optional<TaskRecord> record = record_with_loss(view, *found, *task);
+    queue.waiting.add(listed, kind_of_task(record), record ? enforced_runs_among_max(*record) : 0);
   }
 }
 
@@ -297,6 +311,7 @@ void Queues::refresh_owner(const keyspace::View& view, QueueMap::value_type& ent
                         .token = owner->create,
                         .runs_among_max = limit,
                         .attempts = record.attempts,
+                        .seen_at = view.index(),
                         .worker = std::string(owner->value)};
     const auto added = queue.running.emplace(name, std::move(running)).first;
     added->second.by_token =
@@ -312,18 +327,24 @@ void Queues::refresh_owner(const keyspace::View& view, QueueMap::value_type& ent
   }
 }
 
-// A task that was given back, or whose failure cost no attempt, counts neither way.
+// A task that was given back, postponed or refused by the cluster counts neither way.
 void Queues::count_outcome(const keyspace::View& view, QueueMap::value_type& entry,
                            const RunningTasks::value_type& ended, const std::optional<keyspace::KeyValue>& task) {
   const auto& [name, running] = ended;
-  ConsumerFailures& failures = entry.second.failures;
+  WorkerFailures& failures = entry.second.failures;
+  const WorkerFailures::Who worker{running.lease, running.worker};
   // A handler may put its own task again, for the next run.
   const bool is_over = !task || task->mod > running.token;
-  if (is_over && !running.is_buried) {
-    failures.on_success(running.lease, running.worker, consumers_.all_for(entry.first));
-  } else if (is_over || (!entry.second.losses.contains(name) &&
-                         task_record(view, entry.first, *task).attempts > running.attempts)) {
-    failures.on_failure(view, running.lease, running.worker, name);
+  bool has_failed = is_over && running.is_buried;
+  if (!is_over && written_at(view, task_record_key(entry.first, name)) > running.seen_at && view.lease(running.lease)) {
+    // The record does not tell a spared failure from a refusal, and after either the worker had better rest.
+    const TaskRecord record = task_record(view, entry.first, *task);
+    has_failed = !record.is_postponed && (record.attempts > running.attempts || failures.is_set_aside(worker));
+  }
+  if (has_failed) {
+    failures.on_failure(changed_at_, worker, name);
+  } else if (is_over) {
+    failures.on_success(changed_at_, worker);
   }
   note_streaks(entry);
 }
@@ -389,7 +410,7 @@ void Queues::load_next_batch(const keyspace::View& view, size_t keys_max) {
     Queue& loaded = queues_.find(queue)->second;
     loaded.is_loaded = true;
     for (const auto& [lease, streak] : recorded_streaks(view, queue))
-      loaded.failures.set_recorded_streak(lease, streak);
+      loaded.failures.set_recorded_streak(changed_at_, lease, streak);
     queues_to_plan_.insert(queue);
     if (!is_loading()) is_fully_loaded_ = true;
   }
@@ -408,6 +429,10 @@ std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
               .workers_without_permission = consumers_.count_forbidden_for(queue),
               .is_paused = known.settings.paused(),
               .waiting_since = known.waiting.waiting_since()};
+  // The leader takes a task out of its line before the assignment is committed.
+  for (const InFlightChange& change : in_flight_changes_) {
+    if (change.queue == queue && !known.running.contains(change.task)) ++out.waiting;
+  }
   if (!known.running_by_token.empty()) {
     out.longest_running_token = known.running_by_token.begin()->first;
     out.longest_running_task = known.running_by_token.begin()->second;
@@ -415,14 +440,9 @@ std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
   return out;
 }
 
-WorkerTroubles Queues::workers_set_aside(Instant now, const std::string& queue) const {
+WorkerTroubles Queues::workers_set_aside(const std::string& queue) const {
   const auto found = queues_.find(queue);
-  if (found == queues_.end()) return {};
-  const std::set<LeaseId>& consumers = consumers_.all_for(queue);
-  WorkerTroubles troubles;
-  for (const auto& [lease, streak] : found->second.failures.set_aside_among(now, consumers))
-    troubles.push_back(trouble_of(consumers_.at(lease).record.worker, lease, streak));
-  return troubles;
+  return found == queues_.end() ? WorkerTroubles() : found->second.failures.workers_set_aside();
 }
 
 void Queues::for_each(const std::function<void(const std::string& queue, const Summary& summary)>& visit) const {

@@ -27,12 +27,13 @@
 #include "coordination/common/proposal_outcome.h"
 #include "coordination/common/revision_times.h"
 #include "coordination/queue/backlog.h"
-#include "coordination/queue/consumer_failures.h"
+#include "coordination/queue/blame.h"
 #include "coordination/queue/consumers.h"
 #include "coordination/queue/start_window.h"
 #include "coordination/work/may_work.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
+#include "coordination/work/worker_failures.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
@@ -61,11 +62,13 @@ class Queues {
   void on_outage(Instant now) { consumers_.on_outage(now); }
   [[nodiscard]] bool has_work() const { return !pending_changes_.empty() || is_loading() || !garbage_.empty(); }
   // Processes the queued changes after an entry. A backlog of more than `keys_max` is left to work().
-  void after_entry(const keyspace::View& view, size_t keys_max);
+  void after_entry(const keyspace::View& view, uint64_t feature_level, size_t keys_max);
   // Processes up to `keys_max` keys that have changed or have not been loaded yet.
   void work(Instant now, const keyspace::View& view, size_t keys_max);
   // Returns the settings in the view, which are parsed only if the index does not have them.
   [[nodiscard]] v1::QueueSettings settings_of(const keyspace::View& view, ByteView queue) const;
+  // Returns whether a failure of that worker would cost the task no attempt.
+  [[nodiscard]] bool spares_tasks_of(const std::string& queue, WorkerFailures::Who worker) const;
 
   // ---- The leader's decisions ----
   void set_leader_term(Term term);
@@ -102,7 +105,15 @@ class Queues {
   // Returns nullopt if the queue does not exist or is still being loaded.
   [[nodiscard]] std::optional<Summary> summary(const std::string& queue) const;
   void for_each(const std::function<void(const std::string& queue, const Summary& summary)>& visit) const;
-  [[nodiscard]] WorkerTroubles workers_set_aside(Instant now, const std::string& queue) const;
+  // Returns whether the summaries include all entries that were applied.
+  [[nodiscard]] bool is_current() const { return pending_changes_.empty(); }
+  // As in QueueDescription. Both are empty unless tasks wait beside a free place.
+  struct WaitReason {
+    std::string_view reason;
+    std::string_view message;
+  };
+  [[nodiscard]] WaitReason wait_reason(Instant now, const std::string& name) const;
+  [[nodiscard]] WorkerTroubles workers_set_aside(const std::string& queue) const;
   [[nodiscard]] Duration age_of(Instant now, Revision revision) const { return revision_times_.age_of(now, revision); }
   void check_state(StateCheck& check) const;
 
@@ -116,15 +127,11 @@ class Queues {
     TasksByToken::iterator by_token;
     uint32_t runs_among_max = 0;
     uint32_t attempts = 0;  // the failed ones before this
+    LogIndex seen_at;       // a record of the task that is newer tells how this attempt ended
     std::string worker;
     bool is_buried = false;  // its dead letter has been put
   };
   using RunningTasks = std::unordered_map<std::string, RunningTask>;
-  // A task whose worker was lost. What follows from that is stored when the task is next assigned.
-  struct Loss {
-    Revision token;
-    uint32_t tasks = 0;  // how many tasks the worker had, including this one
-  };
   struct Queue {
     std::string settings_text;
     v1::QueueSettings settings;
@@ -134,11 +141,14 @@ class Queues {
     std::map<std::string, Instant, std::less<>> ready_later;
     RunningTasks running;
     TasksByToken running_by_token;
-    std::map<std::string, Loss, std::less<>> losses;
-    ConsumerFailures failures;
+    std::map<std::string, TaskLoss, std::less<>> losses;
+    WorkerFailures failures;
     StartWindow starts;
     size_t starts_in_flight = 0;
     bool is_loaded = false;
+    [[nodiscard]] bool is_at_running_max() const {
+      return settings.running_max() > 0 && running.size() + starts_in_flight >= settings.running_max();
+    }
   };
   using QueueMap = std::map<std::string, Queue, std::less<>>;
   struct PendingChange {
@@ -157,6 +167,11 @@ class Queues {
 
   // ---- queues.cc ----
   [[nodiscard]] bool is_loading() const { return is_listing_queues_ || !queues_to_load_.empty(); }
+  [[nodiscard]] WorkerFailures::Who who(LeaseId lease) const { return {lease, consumers_.at(lease).record.worker}; }
+  // Returns the task's record as it will be once its last loss is stored.
+  [[nodiscard]] static std::optional<TaskRecord> record_with_loss(const keyspace::View& view,
+                                                                  const QueueMap::value_type& entry,
+                                                                  const keyspace::KeyValue& task);
   void refresh_consumer(Instant now, const keyspace::View& view, LeaseId lease, bool loaded);
   void queue_change(PendingChange changed);
   size_t process_changes(const keyspace::View& view, size_t keys_max);
@@ -183,7 +198,6 @@ class Queues {
     const Task* task = nullptr;
     // Zero unless the consumer should get the task only if no other can. The lowest one is preferred.
     uint32_t reluctance = 0;
-    bool is_probe = false;
   };
   [[nodiscard]] bool may_propose() const {
     return leader_term_ != Term() && is_fully_loaded_ && pacer_.may_propose() && pending_changes_.empty();
@@ -197,8 +211,9 @@ class Queues {
   void assign_in_turns(Command& out);
   // Returns whether the queue has a task that its limits allow to start. If only the rate does not, it sets a deadline.
   [[nodiscard]] bool may_start(Instant now, const QueueMap::value_type& entry);
-  [[nodiscard]] ConsumerFailures::Trust trust_in(LeaseId lease, const QueueMap::value_type& entry, Command& out);
-  [[nodiscard]] Choice choose_for_set_aside(Instant now, LeaseId lease, QueueMap::value_type& entry);
+  [[nodiscard]] Choice choose_for_set_aside(LeaseId lease, QueueMap::value_type& entry, const Command& out);
+  // Returns whether it has assigned a task, or held its line.
+  [[nodiscard]] bool assign_probe(QueueMap::value_type& entry, Command& out);
   [[nodiscard]] Choice choose_task(LeaseId lease, Command& out);
   // Assigns one task, or holds its line. Returns false if the queue has none that an available consumer can start.
   [[nodiscard]] bool assign_next(const std::string& name, Command& out);
@@ -218,7 +233,7 @@ class Queues {
   Consumers consumers_{queues_to_plan_};
   std::deque<PendingChange> pending_changes_;
   // The losses of the current entry by session. Their `tasks` are known only after its last event.
-  std::map<LeaseId, std::vector<Loss*>> losses_in_entry_;
+  std::map<LeaseId, std::vector<TaskLoss*>> losses_in_entry_;
   std::set<std::pair<std::string, std::string>> owners_to_clean_up_;  // ownership keys whose task was deleted
   RevisionTimes revision_times_;
   Instant changed_at_{};  // of the last entry or slice of work
@@ -232,7 +247,7 @@ class Queues {
   // A command's events must fit into the watchers' queues (keyspace/common/limits.h).
   DecisionPacer pacer_{keyspace::kQueuedRevisionEventsMax};
   std::vector<InFlightChange> in_flight_changes_;
-  std::set<std::pair<Instant, std::string>> rate_deadlines_;  // also for the next probe
+  std::set<std::pair<Instant, std::string>> rate_deadlines_;  // also for the end of a rest
   std::set<std::string, std::less<>> streaks_to_record_;  // queues whose records of failing consumers may be outdated
   std::set<std::string> queues_behind_suspects_;          // queues that a draining consumer has passed over
   keyspace::NamespaceId last_served_namespace_;

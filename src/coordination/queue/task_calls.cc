@@ -48,7 +48,8 @@ v1::TaskDescription describe_task(InspectionHost& host, ByteView queue, const ke
     task.set_for_ms(to_milliseconds(host.queues().age_of(host.now(), owner->create)));
   } else if (is_delayed(view, queue, key)) {
     task.set_state(v1::LATER);
-    task.set_due_in_ms(milliseconds_left(host, task_timer_key({.queue = queue, .task = name})));
+    const std::chrono::milliseconds left(milliseconds_left(host, task_timer_key({.queue = queue, .task = name})));
+    task.set_due_in_ms(to_milliseconds(with_drift_margin(left)));
   }
   return task;
 }

@@ -280,6 +280,7 @@ class CreateScheduleCall final : public ScheduleChangeCall<v1::CreateSchedule> {
     }
     if (!host().backend().may_put_tasks(definition.creator, definition.queue)) definition.creator = caller_name();
     const std::string_view difference = stored ? first_difference(stored->definition, definition) : "";
+    if (stored && difference.empty() && definition.is_paused) definition.is_paused = stored->definition.is_paused;
     if (!stored && room_for(view(), keyspace::Limit::kSchedules, name()) <= 0) {
       refuse(kTooManySchedules);
     } else if (!difference.empty() && !request().replace()) {

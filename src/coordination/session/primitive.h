@@ -38,6 +38,11 @@ struct Proposal {
   std::function<void(Instant now, ProposalOutcome outcome)> on_finished;
 };
 
+[[nodiscard]] inline ProposalOutcome outcome_of(const RequestResult& answer) {
+  if (answer.kind != RequestResult::Kind::kApplied) return ProposalOutcome::kRetryLater;
+  return answer.reply->error == keyspace::ErrorId::kNone ? ProposalOutcome::kDone : ProposalOutcome::kGuardFailed;
+}
+
 // A lease that the leader ends on its own initiative has expired. Only the leader's own commands carry a term.
 [[nodiscard]] inline bool is_expiry(const keyspace::Applied& applied) {
   const keyspace::CommandHeader& header = applied.reply.header;

@@ -155,7 +155,6 @@ void SessionLifecycle::attach_for_call(Instant now, StreamId stream, const v1::S
                         .secret_hash = backend_.hash_of(identity.secret()),
                         .incarnation = identity.incarnation(),
                         .start_call = std::move(on_attached)};
-  if (StreamRegistry::Stream* const call = registry_.find(stream)) call->is_unary_call = true;
   // A session that is unknown here may have just been opened elsewhere, so that case needs a read round.
   if (backend_.view().session(session) != nullptr) {
     begin_attachment(now, attachment);

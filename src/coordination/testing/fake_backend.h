@@ -46,6 +46,7 @@ class FakeBackend : public SessionsBackend {
     keep_alives_.emplace_back(request_id, std::move(leases));
   }
   void lease_ttl(BackendRequestId request_id, LeaseId lease) override { ttl_queries_.emplace_back(request_id, lease); }
+  bool is_stopping() const override { return stops; }
   bool is_quota_full(ByteView) const override { return has_full_quota; }
   std::string hash_of(ByteView secret) const override {
     std::string hash(keyspace::kSecretHashBytes, '\0');
@@ -204,6 +205,7 @@ class FakeBackend : public SessionsBackend {
   uint64_t term = 1;
   bool checks_state = false;  // step() calls check_state(), which a benchmark must not pay for
   bool refuses_writes = false;
+  bool stops = false;
   bool has_full_quota = false;
   int64_t lease_age_ms = 0;  // how much of its TTL each lease has used up
   uint64_t level = 6;        // the cluster's feature level

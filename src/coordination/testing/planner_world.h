@@ -104,7 +104,7 @@ class PlannerWorld {
   }
   void expire(const std::string& worker) {
     const int64_t lease = leases.at(worker);
-    planner.remove_worker(worker);
+    planner.remove_worker(now, worker);
     std::vector<std::string> lost;
     for (const auto& [item, owned] : owners) {
       if (owned.lease == lease) lost.push_back(item);

@@ -80,5 +80,21 @@ TEST_F(TimerTurnsTest, NamespacesTakeTurnsAtLosingTheRecordsOfDeletedTasks) {
   EXPECT_LE(entries_until_gone(0s, task_record_key("q", "t")), 3U);
 }
 
+TEST_F(QueuesTest, ADelayOf30DaysEndsOnTimeThroughChangesOfTheLeader) {
+  (void)consume(1, 1);
+  const Instant due = backend_.now + std::chrono::days(30);
+  (void)enqueue_later("a", std::chrono::days(30));
+  // Only a second of each ten minutes has the clock's ticks, of which there would be five million.
+  for (int step = 1; backend_.now + 11min < due; ++step) {
+    backend_.advance(1s);
+    if (step % 1000 == 0) restart();
+    backend_.now += 10min;
+  }
+  backend_.advance(due - backend_.now - 1ms);
+  EXPECT_EQ(running(), "");
+  backend_.advance(5s);
+  EXPECT_EQ(running(), "a");
+}
+
 }  // namespace
 }  // namespace conclave::coordination

@@ -1,6 +1,4 @@
-// A worker that lives and fails everything is always the least loaded, so pools and queues count what each worker has
-// failed in a row. Every server counts from the entries that it applies. The counts only steer work, and no rule of
-// safety depends on them.
+// Stores and reports what a worker has failed in a row (worker_failures.h).
 //
 // A server that starts has not seen the earlier entries. So while a streak is long enough to set its worker aside, the
 // leader keeps it in the record failing/NAME\0HEX, on the lease of the worker's session.

@@ -138,6 +138,20 @@ std::optional<v1::PoolSettings> pool_settings(const keyspace::View& view, ByteVi
 
 // ---- Workers ----
 
+std::string away_record_key(LeaseId lease) {
+  return fmt::format("{}{:x}", kAwayRecordPrefix, static_cast<uint64_t>(lease.value()));
+}
+
+std::optional<LeaseId> parse_away_record_key(ByteView record_key) {
+  if (!record_key.starts_with(kAwayRecordPrefix)) return std::nullopt;
+  const std::optional<uint64_t> lease = parse_hex(record_key.substr(kAwayRecordPrefix.size()));
+  return lease ? std::optional(LeaseId(static_cast<int64_t>(*lease))) : std::nullopt;
+}
+
+bool is_away(const keyspace::View& view, LeaseId lease) {
+  return view.system_record(away_record_key(lease)) != nullptr;
+}
+
 std::string worker_record_key(ByteView pool, ByteView worker) {
   return part_record_key(kWorkerRecordPrefix, pool, worker);
 }

@@ -9,6 +9,7 @@
 //   timer/item/POOL\0ITEM       a timer that says when the item lost its owner, until it gets the next
 //   drain/POOL\0WORKER          marks a worker that an operator has drained; it outlasts the worker's session
 //   timer/drain/POOL\0WORKER    takes the place of that mark while the worker is absent
+//   away/HEX                    marks a worker of pools or queues whose connection has closed, on the session's lease
 #pragma once
 
 #include <cstdint>
@@ -30,6 +31,8 @@ namespace conclave::coordination {
 inline constexpr uint64_t kPoolsFeatureLevel = 3;
 // From this level on, there are weights, paces, marks of drains and records of failing workers.
 inline constexpr uint64_t kBalanceFeatureLevel = 9;
+// From this level on, workers can be away, tasks can be postponed, and their losses in company are counted.
+inline constexpr uint64_t kWorkersFeatureLevel = 10;
 inline constexpr size_t kPoolNameBytesMax = 500;
 inline constexpr size_t kItemNameBytesMax = 512;
 inline constexpr size_t kItemValueBytesMax = size_t{4} << 10;
@@ -43,6 +46,7 @@ inline constexpr std::string_view kPoolSequencerRecordPrefix = "decided/";
 inline constexpr std::string_view kLossTimerPrefix = "timer/item/";
 inline constexpr std::string_view kDrainMarkPrefix = "drain/";
 inline constexpr std::string_view kDrainTimerPrefix = "timer/drain/";
+inline constexpr std::string_view kAwayRecordPrefix = "away/";
 // Takes the place of the next owner's name when a recalled item has no next owner.
 inline constexpr std::string_view kNoNextOwner = "-";
 
@@ -101,6 +105,10 @@ struct WorkerName {
 [[nodiscard]] std::optional<WorkerName> parse_worker_record_key(ByteView record_key);
 [[nodiscard]] std::string encode(const WorkerRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, WorkerRecord& out);
+
+[[nodiscard]] std::string away_record_key(LeaseId lease);
+[[nodiscard]] std::optional<LeaseId> parse_away_record_key(ByteView record_key);
+[[nodiscard]] bool is_away(const keyspace::View& view, LeaseId lease);
 
 // The payload of an item's timer. The item lost its owner `length` before the timer ends.
 struct LossRecord {

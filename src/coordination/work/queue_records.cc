@@ -12,6 +12,7 @@ namespace {
 
 constexpr uint8_t kFormatVersion = 1;
 constexpr uint8_t kLevel6FormatVersion = 2;
+constexpr uint8_t kLevel10FormatVersion = 3;
 constexpr std::string_view kNulSeparator("\0", 1);
 
 // Returns whether a record with this create revision applies to the task.
@@ -105,7 +106,13 @@ std::string task_record_key(ByteView queue, ByteView task) {
 std::string encode_without_revision(const TaskRecord& record) {
   std::string out;
   ByteWriter writer(out);
-  writer.fixed(kLevel6FormatVersion);
+  if (record.losses_in_company > 0 || record.is_postponed) {
+    writer.fixed(kLevel10FormatVersion);
+    writer.varint(record.losses_in_company);
+    writer.fixed(static_cast<uint8_t>(record.is_postponed ? 1 : 0));
+  } else {
+    writer.fixed(kLevel6FormatVersion);
+  }
   writer.varint(record.runs_among_max);
   writer.varint(record.attempts);
   writer.sized(record.error);
@@ -131,21 +138,27 @@ bool decode(ByteView bytes, TaskRecord& out) {
   ByteReader reader(bytes);
   const uint8_t version = reader.fixed<uint8_t>();
   const bool is_old = version == kFormatVersion;
+  const uint64_t losses = version == kLevel10FormatVersion ? reader.varint() : 0;
+  const uint8_t postponed = version == kLevel10FormatVersion ? reader.fixed<uint8_t>() : 0;
+  const bool is_known = version == kLevel6FormatVersion || losses > 0 || postponed > 0;
+  if (losses > UINT32_MAX || postponed > 1) return false;
   const uint64_t created = is_old ? reader.varint() : 0;
   const uint64_t runs_among_max = is_old ? 0 : reader.varint();
   const uint64_t attempts = reader.varint();
   const ByteView error = reader.sized();
   const uint64_t as_of = is_old ? 0 : reader.varint();
-  if (!reader.finished() || (!is_old && (version != kLevel6FormatVersion || as_of == 0)) || created > INT64_MAX ||
-      as_of > INT64_MAX || attempts > (is_old ? kTaskAttemptsMax : kTaskAttemptsSettingMax) ||
-      runs_among_max > kTasksPerConsumerMax || error.size() > kTaskErrorBytesMax) {
+  if (!reader.finished() || (!is_old && (!is_known || as_of == 0)) || created > INT64_MAX || as_of > INT64_MAX ||
+      attempts > (is_old ? kTaskAttemptsMax : kTaskAttemptsSettingMax) || runs_among_max > kTasksPerConsumerMax ||
+      error.size() > kTaskErrorBytesMax) {
     return false;
   }
   out = {.created = Revision(static_cast<int64_t>(created)),
          .attempts = static_cast<uint32_t>(attempts),
          .error = std::string(error),
          .as_of = Revision(static_cast<int64_t>(as_of)),
-         .runs_among_max = static_cast<uint32_t>(runs_among_max)};
+         .runs_among_max = static_cast<uint32_t>(runs_among_max),
+         .losses_in_company = static_cast<uint32_t>(losses),
+         .is_postponed = postponed == 1};
   return true;
 }
 

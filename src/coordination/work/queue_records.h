@@ -98,6 +98,9 @@ struct TaskRecord {
   // From feature level 6 on, the record applies only to a task that was not put after this revision.
   Revision as_of;
   uint32_t runs_among_max = 0;  // set if the task was lost together with others (blame.h)
+  // These two need feature level 10.
+  uint32_t losses_in_company = 0;  // those that raised no suspicion (blame.h)
+  bool is_postponed = false;       // its last run ended with Postpone
   friend bool operator==(const TaskRecord&, const TaskRecord&) = default;
 };
 [[nodiscard]] std::string task_record_key(ByteView queue, ByteView task);

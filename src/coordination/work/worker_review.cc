@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "coordination/common/recipe.h"
+#include "coordination/work/pool_records.h"
 #include "keyspace/tables/clearance.h"
 
 namespace conclave::coordination {
@@ -25,10 +26,12 @@ void WorkerReview::work(Instant now, const keyspace::View& view, size_t records_
 }
 
 void WorkerReview::on_record(Instant now, const keyspace::View& view, ByteView key) {
-  if (!key.starts_with(keyspace::kSessionUserRecordPrefix)) return;
-  const keyspace::Record* const user = view.system_record(key);
-  if (user == nullptr) return;
-  view.scan_lease_records(user->lease, prefix_, SIZE_MAX, [&](ByteView worker, const keyspace::Record&) {
+  std::optional<LeaseId> lease = parse_away_record_key(key);
+  if (key.starts_with(keyspace::kSessionUserRecordPrefix)) {
+    if (const keyspace::Record* const user = view.system_record(key)) lease = user->lease;
+  }
+  if (!lease) return;
+  view.scan_lease_records(*lease, prefix_, SIZE_MAX, [&](ByteView worker, const keyspace::Record&) {
     if (!worker.starts_with(prefix_)) return false;
     reread_(now, view, worker);
     return true;

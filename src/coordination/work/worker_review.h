@@ -26,7 +26,7 @@ class WorkerReview {
   void begin() { next_record_key_ = prefix_; }
   [[nodiscard]] bool is_running() const { return !next_record_key_.empty(); }
   void work(Instant now, const keyspace::View& view, size_t records_max);
-  // Call this for each changed record. It reviews a session at once if that has just been given a user.
+  // Call this for each changed record. It reviews a session at once if that has got a user, gone away or returned.
   void on_record(Instant now, const keyspace::View& view, ByteView key);
 
  private:

@@ -16,6 +16,7 @@ class LeadershipPolicy {
   [[nodiscard]] Instant next_deadline() const;
 
   void prepare_shutdown(Instant now);
+  [[nodiscard]] bool is_shutting_down() const { return is_shutting_down_; }
   void set_may_stop(Instant now, bool may_stop);
   // Handles the disk becoming full or free (docs/internals/faults.md, D9). A leader with a full disk transfers
   // leadership. Until that succeeds, it uses the reserved space for commands that free space.

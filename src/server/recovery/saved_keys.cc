@@ -48,7 +48,9 @@ uint64_t saved_delay_ms(const keyspace::View& view, const coordination::TaskName
   };
   int64_t left_ms = 0;
   if (const keyspace::Record* const timer = find_delay(coordination::kTaskTimerPrefix)) {
-    left_ms = std::chrono::ceil<std::chrono::milliseconds>(time_left_of_timer(view, timer->value)).count();
+    left_ms = std::chrono::ceil<std::chrono::milliseconds>(
+                  coordination::with_drift_margin(time_left_of_timer(view, timer->value)))
+                  .count();
   }
   // Before feature level 6 a delay is a lease, and a backup does not say how much of it has passed.
   if (const keyspace::Record* const old = find_delay(coordination::kDelayRecordPrefix)) {

@@ -1,0 +1,48 @@
+// Says why the tasks of a queue wait beside a free place (queues.h).
+#include <algorithm>
+
+#include "coordination/queue/queues.h"
+#include "coordination/schedule/schedule_records.h"
+
+namespace conclave::coordination {
+
+Queues::WaitReason Queues::wait_reason(Instant now, const std::string& name) const {
+  using enum Backlog::Kind;
+  const auto found = queues_.find(name);
+  if (found == queues_.end() || found->second.waiting.size() == 0) return {};
+  const Queue& queue = found->second;
+  std::vector<LeaseId> with_places;
+  for (const LeaseId lease : consumers_.all_for(name)) {
+    if (consumers_.at(lease).tasks < consumers_.at(lease).record.capacity) with_places.push_back(lease);
+  }
+  if (with_places.empty()) return {};
+
+  if (queue.settings.paused()) return {"PAUSED", "the queue is paused"};
+  if (queue.is_at_running_max()) return {"RUNNING_MAX", "the queue is at its limit of running tasks"};
+  if (queue.starts.opens_at(queue.starts_in_flight) > now)
+    return {"RATE", "the queue is at its limit of starts per second"};
+  const Task* const next = queue.waiting.next(kFresh, kSuspect).task;
+  if (next == nullptr && queue.waiting.running_per_key_max() > 0)
+    return {"PER_KEY_MAX", "their keys are at the limit per key, or wait for an earlier task's retry"};
+
+  std::erase_if(with_places, [this](LeaseId lease) { return consumers_.at(lease).is_away; });
+  if (with_places.empty()) return {"DISCONNECTED", "the workers with free places have lost their connections"};
+  const auto has_suspect = [this](const std::string& other) {
+    const auto known = queues_.find(other);
+    return known != queues_.end() && known->second.waiting.next(kSuspect, kSuspect).task != nullptr;
+  };
+  const auto makes_room_for_suspect = [&](LeaseId lease) {
+    const Consumers::Consumer& consumer = consumers_.at(lease);
+    return !consumer.rank || (consumer.tasks > 0 && std::ranges::any_of(consumer.record.queues, has_suspect));
+  };
+  if (std::ranges::any_of(with_places, makes_room_for_suspect))
+    return {"CRASHES", "tasks that were lost with many workers run in smaller groups, to find the one that crashes"};
+  if (std::ranges::all_of(with_places, [&](LeaseId lease) { return queue.failures.is_set_aside(who(lease)); }))
+    return {"SET_ASIDE", "the workers with free places are set aside, and rest for up to a minute after a failure"};
+  // Only the leader holds the lines of runs, so other servers still see such a run as the next task.
+  if (next == nullptr || (!run_prefix_in(next->name).empty() && now > next->ready_at + std::chrono::seconds(1)))
+    return {"SCHEDULE", "a schedule's run waits for the previous one, or for the servers' clocks to agree"};
+  return {};
+}
+
+}  // namespace conclave::coordination

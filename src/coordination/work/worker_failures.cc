@@ -1,0 +1,197 @@
+#include "coordination/work/worker_failures.h"
+
+#include <algorithm>
+#include <vector>
+
+namespace conclave::coordination {
+namespace {
+
+constexpr uint32_t kFailuresToSetAside = 3;
+constexpr Duration kRestMin = std::chrono::seconds(1);
+constexpr Duration kRestMax = std::chrono::minutes(1);
+// Work that nobody can do must end some time, even if the only sound worker has gone for good.
+constexpr Duration kSparingTimeMax = std::chrono::days(1);
+// This outlasts a supervisor's longest back-off.
+constexpr Duration kInheritanceTimeMax = std::chrono::minutes(30);
+constexpr size_t kFailingNamesMax = 4096;
+
+}  // namespace
+
+Duration WorkerFailures::Streak::rest() const {
+  return std::clamp((last_at - first_at) / 4, kRestMin, kRestMax);
+}
+
+WorkerFailures::Streak WorkerFailures::Streak::with_failure(Instant now, const std::string& work) const {
+  Streak longer = *this;
+  if (longer.count++ == 0) longer.first_at = now;
+  longer.last = work;
+  longer.last_at = now;
+  longer.crashed = {};
+  return longer;
+}
+
+// ---- Counting ----
+
+void WorkerFailures::set_worker(Instant now, Who who, bool is_active) {
+  if (const auto known = workers_.find(who.lease); known != workers_.end() && known->second.name != who.name)
+    remove_worker(now, who.lease);
+  Streak streak = streak_of(who);
+  const auto [found, is_new] = workers_.try_emplace(who.lease, Worker{.name = who.name});
+  if (is_new && now > streak.last_at + kInheritanceTimeMax) {
+    streak = {};
+    by_name_.erase(who.name);
+  }
+  // A sound worker that leaves may only be restarting, and the others must not use up the work's attempts meanwhile.
+  if (found->second.is_active && !is_active && streak.count == 0 && !by_name_.contains(who.name))
+    note_sound_worker(now);
+  update(who.lease, found->second, is_active, streak);
+}
+
+void WorkerFailures::remove_worker(Instant now, LeaseId lease) {
+  const auto found = workers_.find(lease);
+  if (found == workers_.end()) return;
+  Worker& worker = found->second;
+  set_worker(now, {lease, worker.name}, false);
+  update(lease, worker, false, {});
+  workers_.erase(found);
+}
+
+void WorkerFailures::on_failure(Instant now, Who who, const std::string& work) {
+  const Streak streak = streak_of(who).with_failure(now, work);
+  if (const auto found = workers_.find(who.lease); found != workers_.end())
+    update(who.lease, found->second, found->second.is_active, streak);
+  remember(who.name, streak);
+}
+
+void WorkerFailures::on_crash(Instant now, Who who, const std::string& work) {
+  if (streak_of(who).crashed == who.lease) return;
+  Streak streak = streak_of(who).with_failure(now, work);
+  streak.crashed = who.lease;
+  remember(who.name, streak);
+  // The successor has usually registered before this session expired.
+  for (auto& [lease, worker] : workers_) {
+    if (worker.name == who.name && !worker.has_succeeded && worker.streak.count < streak.count)
+      update(lease, worker, worker.is_active, streak);
+  }
+}
+
+void WorkerFailures::on_success(Instant at, Who who) {
+  note_sound_worker(at);
+  succeeded_at_ = std::max(succeeded_at_, at);
+  by_name_.erase(who.name);
+  const auto found = workers_.find(who.lease);
+  if (found == workers_.end()) return;
+  found->second.has_succeeded = true;
+  if (found->second.streak.count > 0) update(who.lease, found->second, found->second.is_active, {});
+}
+
+void WorkerFailures::forgive_orderly_restart(const std::string& name) {
+  const auto named = by_name_.find(name);
+  if (named != by_name_.end() && !named->second.crashed.is_set()) by_name_.erase(named);
+}
+
+void WorkerFailures::forgive_all() {
+  by_name_.clear();
+  for (auto& [lease, worker] : workers_) update(lease, worker, worker.is_active, {});
+}
+
+void WorkerFailures::set_recorded_streak(Instant now, LeaseId lease, const FailureStreak& recorded) {
+  const auto found = workers_.find(lease);
+  if (found == workers_.end() || failing_.contains(lease) == (recorded.count >= kFailuresToSetAside)) return;
+  Worker& worker = found->second;
+  Streak streak;
+  if (failing_.contains(lease)) {
+    by_name_.erase(worker.name);
+  } else {
+    streak = worker.streak.with_failure(now, recorded.last);
+    streak.count = recorded.count;
+    remember(worker.name, streak);
+  }
+  update(lease, worker, worker.is_active, streak);
+}
+
+void WorkerFailures::update(LeaseId lease, Worker& worker, bool is_active, const Streak& streak) {
+  const bool was_failing = failing_.contains(lease);
+  const bool is_failing = streak.count >= kFailuresToSetAside;
+  has_changed_ |= was_failing != is_failing || (worker.is_active != is_active && !failing_.empty());
+  if (is_active && !is_failing) ++sound_names_[worker.name];
+  if (worker.is_active && !was_failing && --sound_names_.at(worker.name) == 0) sound_names_.erase(worker.name);
+  if (is_failing) {
+    failing_.insert(lease);
+  } else {
+    failing_.erase(lease);
+  }
+  worker.is_active = is_active;
+  worker.streak = streak;
+}
+
+// Most names never return, so at the limit the older half is forgotten.
+void WorkerFailures::remember(const std::string& name, const Streak& streak) {
+  if (by_name_.size() >= kFailingNamesMax) {
+    std::vector<Instant> times;
+    times.reserve(by_name_.size());
+    for (const auto& [other, known] : by_name_) times.push_back(known.last_at);
+    std::ranges::sort(times);
+    std::erase_if(by_name_, [&](const auto& each) { return each.second.last_at <= times[times.size() / 2]; });
+  }
+  by_name_[name] = streak;
+}
+
+void WorkerFailures::note_sound_worker(Instant at) {
+  const auto is_news_about = [this](LeaseId lease) { return workers_.at(lease).streak.first_at >= sound_at_; };
+  // Beside two sound names, every failing worker is set aside already.
+  has_changed_ |= sound_names_.size() < 2 && std::ranges::any_of(failing_, is_news_about);
+  sound_at_ = std::max(sound_at_, at);
+}
+
+// ---- Deciding ----
+
+const WorkerFailures::Streak& WorkerFailures::streak_of(Who who) const {
+  static const Streak kNoFailures;
+  if (const auto found = workers_.find(who.lease); found != workers_.end()) return found->second.streak;
+  const auto named = by_name_.find(who.name);
+  return named == by_name_.end() ? kNoFailures : named->second;
+}
+
+bool WorkerFailures::is_set_aside(Who who) const {
+  const Streak& streak = streak_of(who);
+  return streak.count >= kFailuresToSetAside &&
+         (sound_names_.size() > sound_names_.count(who.name) || sound_at_ > streak.first_at);
+}
+
+bool WorkerFailures::spares_work(Instant now, Who who) const {
+  return is_set_aside(who) && now < std::max(succeeded_at_, streak_of(who).first_at) + kSparingTimeMax;
+}
+
+Instant WorkerFailures::rested_at(LeaseId lease) const {
+  const Streak& streak = workers_.at(lease).streak;
+  return streak.last_at + streak.rest();
+}
+
+Instant WorkerFailures::next_probe_at(LeaseId lease, int rests) const {
+  const Streak& streak = workers_.at(lease).streak;
+  return std::max(streak.last_at, streak.probed_at) + rests * streak.rest();
+}
+
+// ---- Reporting ----
+
+StreaksBySession WorkerFailures::failing_streaks() const {
+  StreaksBySession streaks;
+  for (const LeaseId lease : failing_) {
+    const Streak& streak = workers_.at(lease).streak;
+    streaks[lease] = {.count = streak.count, .last = streak.last};
+  }
+  return streaks;
+}
+
+WorkerTroubles WorkerFailures::workers_set_aside() const {
+  WorkerTroubles troubles;
+  for (const LeaseId lease : failing_) {
+    const Worker& worker = workers_.at(lease);
+    if (worker.is_active && is_set_aside({lease, worker.name}))
+      troubles.push_back(trouble_of(worker.name, lease, worker.streak));
+  }
+  return troubles;
+}
+
+}  // namespace conclave::coordination

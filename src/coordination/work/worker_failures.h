@@ -1,0 +1,98 @@
+// The rule for the failing workers of one pool or queue.
+//
+// 1. A worker is *set aside* after three failures in a row, if there is a reason to think that others do better: an
+//    active worker of another name has fewer, or one has succeeded or left without failures since the first.
+// 2. It is then the last choice. It takes what nobody else has room for: fresh work at once, and failed work after a
+//    *rest*, which follows its latest failure and lasts a quarter of the time for which it has been failing.
+// 3. Its failures are not charged to the work, until nobody has succeeded for a day.
+// 4. One success clears it. So once it has rested, it gets a *probe* even if others have room.
+//
+// Every server counts from the entries that it applies. The counts only steer work, and no rule of safety depends on
+// them.
+#pragma once
+
+#include <cstddef>
+#include <functional>
+#include <map>
+#include <set>
+#include <string>
+#include <utility>
+
+#include "base/time.h"
+#include "base/types.h"
+#include "coordination/work/failure_streak.h"
+
+namespace conclave::coordination {
+
+class WorkerFailures {
+ public:
+  // Sessions can share a name, so each registered one has a streak of its own. The others use that of their name.
+  struct Who {
+    LeaseId lease;
+    const std::string& name;
+  };
+
+  // ---- Counting ----
+  // A new session begins with the streak of its name, because a restart mends few workers.
+  void set_worker(Instant now, Who who, bool is_active);
+  void remove_worker(Instant now, LeaseId lease);
+  void on_failure(Instant now, Who who, const std::string& work);
+  // The end of a session is one failure, however much work it had.
+  void on_crash(Instant now, Who who, const std::string& work);
+  void on_success(Instant at, Who who);
+  // Keeps the name's next session from inheriting a streak, unless that ended with a crash.
+  void forgive_orderly_restart(const std::string& name);
+  void forgive_all();
+  // Takes over what the leader has recorded. A count of zero says that the worker is failing no more.
+  void set_recorded_streak(Instant now, LeaseId lease, const FailureStreak& recorded);
+
+  // ---- Deciding ----
+  [[nodiscard]] uint32_t count_of(Who who) const { return streak_of(who).count; }
+  [[nodiscard]] bool is_set_aside(Who who) const;
+  // Returns whether a failure of the worker would now cost its work nothing.
+  [[nodiscard]] bool spares_work(Instant now, Who who) const;
+  // These three are for a registered worker that is set aside.
+  [[nodiscard]] Instant rested_at(LeaseId lease) const;
+  [[nodiscard]] Instant next_probe_at(LeaseId lease, int rests) const;
+  void on_probe(Instant now, LeaseId lease) { workers_.at(lease).streak.probed_at = now; }
+
+  // ---- Reporting ----
+  // These two return the registered sessions with three failures or more, whether they are set aside or not.
+  [[nodiscard]] const std::set<LeaseId>& failing() const { return failing_; }
+  [[nodiscard]] StreaksBySession failing_streaks() const;
+  [[nodiscard]] WorkerTroubles workers_set_aside() const;
+  // Returns true once after failing() or is_set_aside() may have changed.
+  [[nodiscard]] bool take_change() { return std::exchange(has_changed_, false); }
+
+ private:
+  struct Streak : FailureStreak {
+    Instant first_at{};
+    Instant last_at{};
+    Instant probed_at{};
+    LeaseId crashed;  // set if the last failure was the end of this session
+    [[nodiscard]] Duration rest() const;
+    [[nodiscard]] Streak with_failure(Instant now, const std::string& work) const;
+  };
+  struct Worker {
+    std::string name;
+    Streak streak;
+    bool is_active = false;
+    bool has_succeeded = false;
+  };
+
+  [[nodiscard]] const Streak& streak_of(Who who) const;
+  // Changes a worker, and keeps failing_ and sound_names_ in step.
+  void update(LeaseId lease, Worker& worker, bool is_active, const Streak& streak);
+  void remember(const std::string& name, const Streak& streak);
+  void note_sound_worker(Instant at);
+
+  std::map<LeaseId, Worker> workers_;
+  std::map<std::string, Streak, std::less<>> by_name_;
+  std::set<LeaseId> failing_;
+  std::map<std::string, size_t, std::less<>> sound_names_;  // counts the active sessions that are not failing
+  Instant sound_at_ = Instant::min();                       // when a worker last succeeded, or left without failures
+  Instant succeeded_at_ = Instant::min();
+  bool has_changed_ = false;
+};
+
+}  // namespace conclave::coordination
