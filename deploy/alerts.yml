@@ -25,9 +25,11 @@ groups:
             reaches the member {{ $labels.peer }}.
           runbook_url: docs/operate/monitoring.md#conclaveservermissing
 
-      # Each return starts the wait of the other alerts anew.
+      # Each return starts the wait of the other alerts anew. A quick restart fails no scrape.
       - alert: ConclaveServerFlapping
-        expr: resets(up{job=~"conclave.*"}[30m]) >= 4
+        expr: >-
+          resets(up{job=~"conclave.*"}[30m]) >= 4
+          or changes(process_start_time_seconds{job=~"conclave.*"}[30m]) >= 4
         labels:
           severity: warning
         annotations:

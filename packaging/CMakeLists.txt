@@ -23,9 +23,7 @@ install(FILES ${deploy}/systemd/sysusers.conf DESTINATION lib/sysusers.d RENAME 
 install(FILES ${deploy}/conclave.toml.example ${deploy}/alerts.yml ${deploy}/dashboard.json ${deploy}/Dockerfile
   DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave COMPONENT server)
 install(DIRECTORY ${deploy}/kubernetes ${deploy}/proxies DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave COMPONENT server)
-# In the repository, the chart's alerts are a symbolic link.
-install(DIRECTORY ${deploy}/helm DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave COMPONENT server PATTERN alerts.yml EXCLUDE)
-install(FILES ${deploy}/alerts.yml DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave/helm COMPONENT server)
+install(DIRECTORY ${deploy}/helm DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave COMPONENT server)
 # The alerts link to the manual, and the manual to the examples and the other files here.
 install(DIRECTORY ${PROJECT_SOURCE_DIR}/docs ${PROJECT_SOURCE_DIR}/examples DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server
   PATTERN __pycache__ EXCLUDE)

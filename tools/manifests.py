@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Writes the plain manifests in deploy/kubernetes from the Helm chart. It takes helm from PATH."""
+"""Writes the plain manifests in deploy/kubernetes from the Helm chart, and the chart's copy of the alerts. It takes helm from PATH."""
 import argparse
 import pathlib
 import subprocess
@@ -24,8 +24,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--check", action="store_true", help="writes nothing, and fails if a file is out of date")
     options = parser.parse_args()
-    for file in FILES:
-        path, text = DEPLOY / "kubernetes" / file, render(file)
+    texts = {DEPLOY / "kubernetes" / file: render(file) for file in FILES}
+    # A symbolic link would break in a chart that is copied, or checked out on Windows.
+    texts[DEPLOY / "helm/alerts.yml"] = (DEPLOY / "alerts.yml").read_text()
+    for path, text in texts.items():
         if not options.check:
             path.write_text(text)
         elif path.read_text() != text:

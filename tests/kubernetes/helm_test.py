@@ -44,6 +44,15 @@ class Files(unittest.TestCase):
         done = run(ROOT / "tools/manifests.py", "--check")
         self.assertEqual(done.returncode, 0, done.stderr)
 
+    def test_a_backup_is_not_named_by_the_servers_path(self) -> None:
+        for given, right in ("/var/lib/conclave-backups/a.db", "a.db"), ("/var/lib/conclave/backups/a.db", "backups/a.db"):
+            command = "helm", "template", CHART, "--set=restore.name=a,restore.claim=c"
+            self.assertIn(f"set restore.file={right}", run(*command, f"--set=restore.file={given}").stderr)
+            self.assertEqual(run(*command, f"--set=restore.file={right}").returncode, 0)
+
+    def test_the_chart_needs_no_symbolic_link(self) -> None:
+        self.assertEqual([file for file in CHART.rglob("*") if file.is_symlink()], [])
+
     def test_the_schema_names_a_bad_value(self) -> None:
         for name, value in ("servers", 4), ("replicas", 5), ("backups.every", "daily"), ("storage.size", "10"), ("tls.certmanager", "true"):
             done = run("helm", "template", CHART, f"--set={name}={value}")

@@ -52,6 +52,22 @@ tests:
               summary: "The server n1 keeps going down."
               runbook_url: docs/operate/monitoring.md#conclaveserverflapping
 
+  - name: A server keeps restarting between two scrapes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="conclave", instance="n1"}', values: 1x8}
+      - {series: 'process_start_time_seconds{job="conclave", instance="n1"}', values: 0+60x8}
+      - {series: 'process_start_time_seconds{job="conclave", instance="n2"}', values: 0 60x7}
+    alert_rule_test:
+      - {alertname: ConclaveServerFlapping, eval_time: 3m, exp_alerts: []}
+      - alertname: ConclaveServerFlapping
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, instance: n1}
+            exp_annotations:
+              summary: "The server n1 keeps going down."
+              runbook_url: docs/operate/monitoring.md#conclaveserverflapping
+
   - name: The leader in another Kubernetes cluster does not count
     interval: 1m
     input_series:

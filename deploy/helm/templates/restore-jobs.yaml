@@ -12,6 +12,10 @@ for a rollback, an old values file or an upgrade that then fails. So they are su
 {{- if not $word -}}
 {{- fail "restore.file needs restore.name: a word that no earlier restore had, such as monday" -}}
 {{- end -}}
+{{- /* The servers log such paths, and a Job would miss the file only after all of them have stopped. */ -}}
+{{- with regexFind "^/?var/lib/conclave(-backups)?/" (toString $restore.file) -}}
+{{- fail (printf "restore.file is a path within its claim: set restore.file=%s" (trimPrefix . $restore.file)) -}}
+{{- end -}}
 {{- if not (or $isPiped $source) -}}
 {{- fail "restore.file needs restore.claim, the claim that holds the file. For a file on your own machine, set restore.file=-" -}}
 {{- end -}}
