@@ -81,7 +81,10 @@ void Service::set_response_room(size_t bytes) {
   if (keyspace.is_busy()) return;
   const raft::Options& own = context_.replica().raft().options();
   keyspace.set_response_options(
-      {.origin = own.self, .boot = own.boot, .bytes_max = std::min(bytes, keyspace::kResponseBytesMax)});
+      {.origin = own.self,
+       .boot = own.boot,
+       .bytes_max = std::min(bytes, keyspace::kResponseBytesMax),
+       .bytes_max_of = [this](uint64_t request) { return context_.requests().reply_bytes_max(request); }});
 }
 
 void Service::on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) {

@@ -57,6 +57,8 @@ class ServerCall {
   }
   // Returns the memory that a message of this size takes if it must be complete before it can leave, or else zero.
   [[nodiscard]] virtual size_t bytes_to_collect(size_t /*message_bytes*/) const { return 0; }
+  // Returns the size above which a message cannot be sent.
+  [[nodiscard]] virtual size_t message_bytes_max() const { return SIZE_MAX; }
   // Returns the connection's part of the budget (answer_budget.h), or null if the call has no connection.
   [[nodiscard]] virtual AnswerShare* answer_share() const { return nullptr; }
   // Returns false while the call takes no output, whatever the budget has. on_drained() or on_cancel() follows.
@@ -99,6 +101,8 @@ class CallHandler {
   virtual void on_drained() {}
   // Returns false while a large first message had better stay with the client (http2/upload_queue.h).
   [[nodiscard]] virtual bool wants_upload() { return true; }
+  // Returns the caller's namespace, or zero if it is not known before the request.
+  [[nodiscard]] virtual uint64_t namespace_of_caller() { return 0; }
 };
 
 // A plain HTTP request, meaning any request that is not a gRPC call.

@@ -120,6 +120,7 @@ class Replica final : private RaftDriver::Listener {
   [[nodiscard]] size_t writes_pending() const { return write_queue_.size(); }
   // Returns the size of the bulk writes that wait for their window, and the size of that window (write_window.h).
   [[nodiscard]] size_t bulk_write_bytes_waiting() const { return write_queue_.bulk_bytes_waiting(); }
+  [[nodiscard]] RequestId id_of_write(uint64_t request) { return write_queue_.request_id_of(request); }
   [[nodiscard]] size_t write_window_bytes(Instant now) const { return write_queue_.window_bytes(now); }
   // Returns true if this follower is behind the index that the leader had applied a second ago.
   [[nodiscard]] bool is_lagging(Instant now) const { return lag_monitor_.is_lagging(now); }

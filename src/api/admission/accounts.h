@@ -14,7 +14,7 @@
 #include <utility>
 #include <vector>
 
-#include "api/admission/rates.h"
+#include "base/rate_limit.h"
 #include "base/time.h"
 #include "env/clock.h"
 #include "keyspace/commands/command.h"
@@ -48,7 +48,8 @@ struct Charge {
   std::shared_ptr<Account> account;  // null if the write does not take turns
   WriteKind kind = WriteKind::kOrdinary;
   keyspace::ErrorId refusal = keyspace::ErrorId::kNone;  // set for kRefused
-  // What the write will add to each namespace, which counts against their limits while it is in flight.
+  // What the write will add to the cluster and to each namespace, which counts against their limits while it is in
+  // flight.
   std::vector<std::pair<std::shared_ptr<Account>, keyspace::Usage>> growth;
   // A put with ignore_value stores its key's value once more, so it pays as if it had sent that.
   std::vector<std::string> kept_keys;

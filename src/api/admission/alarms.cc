@@ -80,13 +80,20 @@ bool Alarms::fits_quota(const keyspace::Keyspace& keyspace, size_t bytes, uint64
   return quota_bytes_ == 0 || live_bytes(keyspace) + bytes <= quota_bytes_ + reserve;
 }
 
-bool Alarms::admits_any(const keyspace::Keyspace& keyspace, size_t command_bytes) const {
-  const size_t at_most = command_bytes + keyspace::kTxnOperationsAndComparesMax * kRecordOverheadBytes;
-  return active_.empty() && fits_quota(keyspace, at_most, 0);
+bool Alarms::admits_any(const keyspace::Keyspace& keyspace, size_t command_bytes, Charge& charge) const {
+  constexpr size_t kOperationBytesMin = 7;
+  const size_t keys_max =
+      std::min<size_t>(1 + (command_bytes / kOperationBytesMin), keyspace::kTxnOperationsAndComparesMax);
+  const auto at_most = static_cast<int64_t>(command_bytes + (keys_max * kRecordOverheadBytes));
+  // Such estimates are far too high, and must not get a write refused that fits. So they may take little of the room.
+  const auto needed = static_cast<size_t>(16 * (account_->pending.stored_bytes + at_most));
+  if (!active_.empty() || !fits_quota(keyspace, needed, 0)) return false;
+  charge.growth.emplace_back(account_, keyspace::Usage{.stored_bytes = at_most});
+  return true;
 }
 
-ErrorId Alarms::refusal_of(const keyspace::Keyspace& keyspace, const Classification& command) {
-  if (admits_any(keyspace, command.canonical().size())) return ErrorId::kNone;
+ErrorId Alarms::refusal_of(const keyspace::Keyspace& keyspace, const Classification& command, Charge& charge) {
+  if (admits_any(keyspace, command.canonical().size(), charge)) return ErrorId::kNone;
   if (is_active(AlarmKind::kCorrupt)) return ErrorId::kCorrupt;
   const Growth growth = command.growth();
   const QuotaClass quota_class = growth.adds_user_data ? QuotaClass::kData : command.quota_class();
@@ -94,9 +101,11 @@ ErrorId Alarms::refusal_of(const keyspace::Keyspace& keyspace, const Classificat
       command.is_completion() ? completion_share_of(kCoordinationReserveBytes) : reserve_for(quota_class);
   // As in etcd, a client's alarm stops all puts of data. A server's alarm only reports, so deleting makes room at once.
   const bool is_stopped = command.adds() && quota_class == QuotaClass::kData && is_stopped_by_client();
-  const int64_t wanted = growth.bytes + command.credits_in_flight().lost_bytes();
-  if (!is_stopped && (growth.bytes <= 0 || fits_quota(keyspace, static_cast<size_t>(wanted), reserve)))
+  const int64_t wanted = growth.bytes + command.credits_in_flight().lost_bytes() + account_->pending.stored_bytes;
+  if (!is_stopped && (growth.bytes <= 0 || fits_quota(keyspace, static_cast<size_t>(wanted), reserve))) {
+    if (growth.bytes > 0) charge.growth.emplace_back(account_, keyspace::Usage{.stored_bytes = growth.bytes});
     return ErrorId::kNone;
+  }
   REACHED(quota_refused);
   quota_exceeded_ = quota_exceeded_ || !is_active(AlarmKind::kNoSpace);
   return ErrorId::kNoSpace;

@@ -9,11 +9,13 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
+#include "api/admission/accounts.h"
 #include "api/admission/classification.h"
 #include "base/types.h"
 #include "keyspace/keyspace.h"
@@ -64,13 +66,17 @@ class Alarms {
   [[nodiscard]] bool is_full() const { return quota_exceeded_ || is_active(AlarmKind::kNoSpace); }
   [[nodiscard]] uint64_t quota_bytes() const { return quota_bytes_; }
 
-  // Returns true if no command of this size can be refused, so that it need not be classified.
-  [[nodiscard]] bool admits_any(const keyspace::Keyspace& keyspace, size_t command_bytes) const;
+  // Returns true if there is ample room for any command of this size, so that it need not be classified. Like
+  // refusal_of(), it adds the growth of a command that it admits to the charge.
+  [[nodiscard]] bool admits_any(const keyspace::Keyspace& keyspace, size_t command_bytes, Charge& charge) const;
   [[nodiscard]] bool has_room_for_data(const keyspace::Keyspace& keyspace, size_t bytes) const {
     return !is_stopped_by_client() && fits_quota(keyspace, bytes, 0);
   }
   // Returns the error with which a client's command must be refused, or kNone if it may be proposed.
-  [[nodiscard]] keyspace::ErrorId refusal_of(const keyspace::Keyspace& keyspace, const Classification& command);
+  [[nodiscard]] keyspace::ErrorId refusal_of(const keyspace::Keyspace& keyspace, const Classification& command,
+                                             Charge& charge);
+  // Has the growth of this server's writes in flight.
+  [[nodiscard]] const Account& account() const { return *account_; }
   // Returns whether a write has exceeded the quota since the last call while NOSPACE was not active.
   [[nodiscard]] bool take_quota_exceeded() { return std::exchange(quota_exceeded_, false); }
 
@@ -78,6 +84,7 @@ class Alarms {
   [[nodiscard]] bool is_stopped_by_client() const;
   [[nodiscard]] bool fits_quota(const keyspace::Keyspace& keyspace, size_t bytes, uint64_t reserve) const;
 
+  std::shared_ptr<Account> account_ = std::make_shared<Account>();
   std::vector<Alarm> active_;  // sorted by kind and member
   uint64_t quota_bytes_ = kQuotaBytesDefault;
   bool quota_exceeded_ = false;

@@ -103,7 +103,8 @@ class AlarmsTest : public ::testing::Test {
     const CreditsInFlight credits;
     Classification classified(credits);
     classified.classify(cluster_.keyspace(1), keyspace::CommandKind::kInternal, body, QuotaClass::kCoordination, {});
-    return alarms.refusal_of(cluster_.keyspace(1), classified) == keyspace::ErrorId::kNone;
+    Charge charge;
+    return alarms.refusal_of(cluster_.keyspace(1), classified, charge) == keyspace::ErrorId::kNone;
   }
 
   Cluster cluster_;

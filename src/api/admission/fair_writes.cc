@@ -56,18 +56,18 @@ bool FairWrites::may_hold(const WriteLine& line) const {
 
 void FairWrites::write(Instant now, uint64_t request_id, const Charge& charge, const keyspace::CommandHeader& header,
                        ByteView body) {
-  if (charge.kind == WriteKind::kOrdinary && charge.account->line(charge.kind).rate.opens_at() > now + kRateWaitMax) {
+  if (charge.account && charge.kind == WriteKind::kOrdinary &&
+      charge.account->line(charge.kind).rate.opens_at() > now + kRateWaitMax) {
     // Waiting in vain would only hide the cause from a client with a short timeout.
     const ErrorId refusal = charge.account->refuse(now, ErrorId::kNamespaceWriteRate);
     return write(now, request_id, {.account = charge.account, .kind = WriteKind::kRefused, .refusal = refusal}, header,
                  body);
   }
-  const WriteLine& line =
-      admitted_
-          .emplace(request_id,
-                   Admitted{.charge = charge, .cost = body.size() + charge.kept_value_bytes + kWriteOverheadBytes})
-          .first->second.line();
+  admitted_.emplace(request_id,
+                    Admitted{.charge = charge, .cost = body.size() + charge.kept_value_bytes + kWriteOverheadBytes});
   for (const auto& [account, growth] : charge.growth) account->pending.add(growth);
+  if (!charge.account) return sink_.send(request_id, header, body);
+  const WriteLine& line = charge.account->line(charge.kind);
   const bool is_too_fast = line.rate.opens_at() > now;
   if (line.waiting.empty() && !is_too_fast && has_room(now, line)) return send(now, request_id, header, body);
   if (may_hold(line)) return hold(now, request_id, header, body);
@@ -130,6 +130,7 @@ void FairWrites::pay_for_kept_values(Instant now, uint64_t request_id, const key
 void FairWrites::on_finished(Instant now, uint64_t request_id, bool was_applied) {
   const auto found = admitted_.find(request_id);
   if (found == admitted_.end()) return;
+  if (!found->second.charge.account) return forget(found);
   WriteLine& line = found->second.line();
   line.cost_in_flight -= found->second.cost;
   if (was_applied) window_.record_applied(now, found->second.cost);
@@ -191,7 +192,7 @@ void FairWrites::check_state(const Account& account, coordination::StateCheck& c
   check.expect(pending == account.pending, "its pending usage is not that of its writes");
   for (const WriteLine& line : account.lines) {
     size_t cost = 0;
-    for (const auto& [id, write] : admitted_) cost += &write.line() == &line ? write.cost : 0;
+    for (const auto& [id, write] : admitted_) cost += write.charge.account && &write.line() == &line ? write.cost : 0;
     check.expect_count("bytes in a line", line.waiting_cost + line.cost_in_flight, cost);
     const bool is_listed = std::ranges::any_of(backlogs_, [&](const Backlog& each) { return &each.line() == &line; });
     check.expect(line.waiting.empty() || (is_listed && next_deadline_ != kNever),

@@ -32,6 +32,8 @@ class Call : public net::CallHandler, public Waiter {
   void on_half_close() final;
   void on_cancel() final;
   [[nodiscard]] bool wants_upload() final;
+  [[nodiscard]] uint64_t namespace_of_caller() final { return check_caller().namespace_id().value(); }
+  [[nodiscard]] size_t reply_bytes_max() const final { return is_open() ? wire().message_bytes_max() : 0; }
 
   [[nodiscard]] const Method& method() const { return method_; }
   // Returns the client's address as HOST:PORT, or an empty string if the call has ended.

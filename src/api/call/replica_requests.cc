@@ -54,7 +54,6 @@ void ReplicaRequests::write(node::RequestId request_id, const Permit& permit, ke
   slots_[static_cast<uint32_t>(request_id)].is_access_checked = permit.is_access_checked();
   permit.stamp(header, gate_.rules().version());
   gate_.on_write_begun(replica_.keyspace(), request_id, permit);
-  if (!permit.charge().account) return send(request_id, header, body);
   fair_writes_.write(clock_.now(), request_id, permit.charge(), header, body);
 }
 
@@ -63,6 +62,12 @@ void ReplicaRequests::refuse(uint64_t request_id, keyspace::ErrorId error) {
   if (error == keyspace::ErrorId::kTooManyRequests && !replica_.raft().leader().is_set())
     error = keyspace::ErrorId::kNoLeader;
   if (Waiter* const waiter = take_waiter(request_id)) waiter->on_refused(request_id, error);
+}
+
+size_t ReplicaRequests::reply_bytes_max(uint64_t request) const {
+  const node::RequestId request_id = replica_.id_of_write(request);
+  if (request_id == 0 || !is_wanted(request_id)) return 0;
+  return slots_[static_cast<uint32_t>(request_id)].waiter->reply_bytes_max();
 }
 
 void ReplicaRequests::on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) {

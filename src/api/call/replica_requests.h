@@ -19,6 +19,8 @@ class Waiter {
   virtual ~Waiter() = default;
   // The write was applied. During this call the keyspace is in the state right after its entry.
   virtual void on_applied(node::RequestId request_id, const keyspace::Reply& reply);
+  // A write's reply is built only up to this size.
+  [[nodiscard]] virtual size_t reply_bytes_max() const { return SIZE_MAX; }
   // The read may proceed, because the keyspace is now as recent as the read requires.
   virtual void on_ready(node::RequestId request_id);
   virtual void on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms);
@@ -41,6 +43,8 @@ class ReplicaRequests final : private FairWrites::Sink {
   void write(node::RequestId request_id, const Permit& permit, keyspace::CommandHeader header, ByteView body);
   // Proposes an internal command, which can also change system records.
   void write(node::RequestId request_id, const Permit& permit, const keyspace::InternalCommand& command);
+  // Returns the largest reply that is of use for the write with that CommandHeader::request.
+  [[nodiscard]] size_t reply_bytes_max(uint64_t request) const;
   // Passes the reply to the request's waiter.
   void on_write_applied(node::RequestId request_id, const keyspace::Reply& reply);
   // The write was refused, or its outcome is unknown.

@@ -136,7 +136,7 @@ Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& c
     permit->lease_caller_ = check.namespace_id().is_set() ? check.namespace_id() : keyspace::kCallerInDefault;
   if (is_reserved(keyspace, proposal)) return std::unexpected(ErrorId::kReservedKeys);
   if (!accounts_.has_namespaces() && memory_.pressure() == MemoryPressure::kNone &&
-      alarms_.admits_any(keyspace, proposal.canonical.size())) {
+      alarms_.admits_any(keyspace, proposal.canonical.size(), permit->charge_)) {
     return permit;
   }
   const bool has_roots_reserve = check.is_root() && proposal.quota_class == QuotaClass::kCoordination;
@@ -147,7 +147,7 @@ Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& c
     permit->namespace_id_ = check.namespace_id();
     if (permit->charge_.kind == WriteKind::kRefused) return permit;
   }
-  if (const ErrorId refusal = alarms_.refusal_of(keyspace, command_); refusal != ErrorId::kNone)
+  if (const ErrorId refusal = alarms_.refusal_of(keyspace, command_, permit->charge_); refusal != ErrorId::kNone)
     return std::unexpected(refusal);
   if (!memory_.admits(command_, live_bytes(keyspace))) return std::unexpected(ErrorId::kTooManyRequests);
   permit->completed_claim_ = command_.completed_claim();
@@ -162,9 +162,10 @@ Gate::Admission Gate::admit_administration(access::Check& check, uint32_t retrie
 Gate::Admission Gate::admit_unchecked(const keyspace::Keyspace& keyspace, const Proposal& proposal) {
   if (is_reserved(keyspace, proposal)) return std::unexpected(ErrorId::kReservedKeys);
   command_.classify(keyspace, proposal.kind, proposal.canonical, proposal.quota_class, completions_);
-  const ErrorId refusal = alarms_.refusal_of(keyspace, command_);
+  Permit permit;
+  const ErrorId refusal = alarms_.refusal_of(keyspace, command_, permit.charge_);
   if (refusal != ErrorId::kNone) return std::unexpected(refusal);
-  return Permit();
+  return permit;
 }
 
 Permit Gate::admit_server_decision() const {

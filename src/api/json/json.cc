@@ -236,6 +236,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   }
   [[nodiscard]] Instant deadline() const override { return deadline_; }
   [[nodiscard]] net::AnswerShare* answer_share() const override { return responder_->answer_share(); }
+  [[nodiscard]] size_t message_bytes_max() const override { return kJsonResponseBytesMax; }
   // Base64 adds a third.
   [[nodiscard]] size_t bytes_to_collect(size_t message_bytes) const override {
     return message_bytes <= kJsonResponseBytesMax ? message_bytes + message_bytes / 3 : 0;

@@ -41,13 +41,16 @@ struct Manner {
   std::string_view name;
   size_t calls = 200;
   bool has_rates = true;  // Low rates would hide what the quota and the budget let through.
+  bool has_own_quota = true;  // If not, the cluster's is what limits the team.
   bool is_padded = false;
   bool reads = true;
 };
-constexpr auto kManners = std::to_array<Manner>({{.name = "alone", .calls = 1},
-                                                 {.name = "hundreds at once"},
-                                                 {.name = "padded", .calls = 16, .is_padded = true},
-                                                 {.name = "without reading", .has_rates = false, .reads = false}});
+constexpr auto kManners = std::to_array<Manner>(
+    {{.name = "alone", .calls = 1},
+     {.name = "hundreds at once"},
+     {.name = "padded", .calls = 16, .is_padded = true},
+     {.name = "without reading", .has_rates = false, .reads = false},
+     {.name = "against the cluster's quota", .calls = 64, .has_rates = false, .has_own_quota = false}});
 
 std::vector<Case> greedy_cases() {
   std::vector<Case> cases = testing::all_cases();
@@ -147,6 +150,9 @@ class GreedyTeam : public testing::NamespacesFixture {
     call_expecting_ok("bob", kLeaseGrant, "ID: 7 TTL: 3");
     call_expecting_ok("bob", kLock, "name: 'b/lock' lease: 7");
     call_expecting_ok("bob", kPut, put_of("b/value", 60 * kKiB));
+    call_expecting_ok("bob", kPut, put_of("b/k"));
+    // The cluster's quota is at least this large.
+    put_large("root", "ballast", kQuotaBytesMin);
   }
   void TestBody() override {}
 
@@ -157,8 +163,9 @@ class GreedyTeam : public testing::NamespacesFixture {
     // These servers never shorten their log, so there is always some write rate.
     const size_t write_rate = manner.has_rates ? kRate : 16 * kRate;
     const size_t quota = usage() + (manner.has_rates ? 2048 : 16 + random_.below(48)) * kKiB;
-    limit_ann(fmt::format("stored_bytes: {} written_bytes_per_second: {} read_bytes_per_second: {}", quota, write_rate,
-                          manner.has_rates ? kRate : 0));
+    limit_ann(fmt::format("stored_bytes: {} written_bytes_per_second: {} read_bytes_per_second: {}",
+                          manner.has_own_quota ? quota : 0, write_rate, manner.has_rates ? kRate : 0));
+    if (!manner.has_own_quota) set_cluster_quota(live_bytes(cluster_.keyspace()) + quota - usage());
     const LogIndex first_entry = cluster_.keyspace().applied().next();
     const uint64_t started_before = cluster_.service().context().metrics().of(method_).started;
     const size_t heap_before = heap_bytes();
@@ -192,21 +199,77 @@ class GreedyTeam : public testing::NamespacesFixture {
     return cluster_.service().context().metrics().of(method_).started > started_before;
   }
 
+  void upload_slowly() {
+    Port port(cluster_, 1);
+    for (int i = 0; i < 64; ++i) port.connect_http2(tokens_["ann"]).begin_upload(kPut, 1000 * kKiB);
+    Port::Connection& bystander = port.connect_http2(tokens_["bob"]);
+    bystander.begin_upload(kPut, 270 * kKiB);
+    port.settle();
+    const size_t received = bystander.received_bytes;
+    cluster_.advance(600ms);
+    port.settle();
+    EXPECT_GT(bystander.received_bytes, received) << "its window is not widened at the next turn";
+  }
+
+  void put_tasks_off() {
+    stock();
+    limit_ann(fmt::format("read_bytes_per_second: {}", kRate));
+    const auto operate = [this](const std::string& method, const std::string& what) {
+      call_expecting_ok("ann", "/conclave.v1.Queues/" + method,
+                        filled("identity { $identity sequence: $sequence } " + what, false));
+    };
+    operate("Consume", "consume { queues: 'a/x' capacity: 1 }");
+    size_t delivered = 0;
+    for (size_t step = 0; step < 100 * kRunSeconds; ++step, cluster_.advance(10ms)) {
+      const keyspace::Version* const owner = cluster_.keyspace().store().live_version("/.conclave/owned/a/x/t");
+      if (owner == nullptr) continue;
+      token_ = owner->create;
+      delivered += kPaddingBytes;
+      operate("Postpone", "postpone { queue: 'a/x' task: 't' token: $token }");
+    }
+    EXPECT_GE(delivered, kRunSeconds * kRate);
+    EXPECT_LE(delivered, ((kRunSeconds + 1) * kRate) + (2 * kPaddingBytes));
+  }
+
+  void ask_for_more_than_json_carries() {
+    for (int i = 0; i < 4; ++i) put_large("ann", fmt::format("a/l{}", i), 1000 * kKiB);
+    cluster_.service().set_response_room(256 * kKiB * kKiB);
+    std::string txn = "success { request_put { key: 'a/done' } }";
+    for (int i = 0; i < 25; ++i) txn += " success { request_range { key: 'a/l' range_end: 'a/m' } }";
+    Port port(cluster_, 1);
+    Port::Connection& connection = port.connect_http1(tokens_["ann"]);
+    connection.keeps_text = true;
+    const size_t heap_before = heap_bytes();
+    size_t heap_max = 0;
+    connection.post("/v3/kv/txn", encoded(method_, txn, protocol_, false));
+    port.settle([&] { heap_max = std::max(heap_max, heap_bytes()); });
+    EXPECT_LE(heap_max, heap_before + kHeapGrowthBytesMax);
+    EXPECT_TRUE(connection.text.contains("APPLIED_BUT_ANSWER_TOO_LARGE") && exists("a/done")) << connection.text;
+  }
+
  private:
+  void put_large(const std::string& user, const std::string& key, size_t bytes) {
+    etcdserverpb::PutRequest large;
+    large.set_key(key);
+    large.set_value(std::string(bytes, 'v'));
+    EXPECT_TRUE(cluster_.call(std::string(kPut), large, 1, {{"token", tokens_[user]}})->ok());
+  }
+  void set_cluster_quota(uint64_t bytes) {
+    call_expecting_ok("root", "/conclave.v1.Cluster/ChangeSettings",
+                      fmt::format("settings {{ quota_bytes: {} }}", bytes));
+  }
   size_t usage() { return static_cast<size_t>(cluster_.keyspace().namespaces().named("ann")->usage.stored_bytes); }
 
   // Gives the team one of everything, so that its calls find something to read, change and give back.
   void stock() {
+    set_cluster_quota(kQuotaBytesDefault);
     limit_ann("stored_bytes: 0 written_bytes_per_second: 0 read_bytes_per_second: 0");
     // The writes of the run before may still be waiting for the rate.
     cluster_.advance(1s);
     (void)call("ann", kLeaseRevoke, fmt::format("ID: {}", session_));
     EXPECT_EQ(open_session("ann", ++session_), "OK");
     sequence_ = 0;
-    etcdserverpb::PutRequest large;
-    large.set_key("a/large");
-    large.set_value(std::string(kLargeValueBytes, 'v'));
-    EXPECT_TRUE(cluster_.call(std::string(kPut), large, 1, {{"token", tokens_["ann"]}})->ok());
+    put_large("ann", "a/large", kLargeValueBytes);
     const auto operate = [this](const std::string& method, const std::string& what) {
       (void)call("ann", "/conclave.v1." + method, filled("identity { $identity sequence: $sequence } " + what, false));
     };
@@ -336,6 +399,18 @@ class GreedyTeam : public testing::NamespacesFixture {
   uint64_t sequence_ = 0;
   int64_t token_ = 0;
 };
+
+TEST(AGreedyTeam, KeepsNoOtherUploadWaitingBehindItsSlowOnes) {
+  GreedyTeam({"/etcdserverpb.KV/Put", ""}, Protocol::kGrpc, 1).upload_slowly();
+}
+
+TEST(AGreedyTeam, GetsItsTasksAtItsReadRate) {
+  GreedyTeam({"/conclave.v1.Queues/Postpone", ""}, Protocol::kGrpc, 1).put_tasks_off();
+}
+
+TEST(AGreedyTeam, GetsNoAnswerBuiltThatJsonCannotCarry) {
+  GreedyTeam({"/etcdserverpb.KV/Txn", ""}, Protocol::kJson, 1).ask_for_more_than_json_carries();
+}
 
 class Greedy : public ::testing::TestWithParam<Protocol> {};
 

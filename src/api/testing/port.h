@@ -42,6 +42,11 @@ class Port {
     void call(std::string_view path, std::string_view message, bool is_last = true) {
       open_stream(net::request_headers(path) + net::hpack({{"token", token_}}), net::message(message), is_last);
     }
+    // Announces a large message, and sends only its beginning.
+    void begin_upload(std::string_view path, size_t bytes) {
+      open_stream(net::request_headers(path) + net::hpack({{"token", token_}}),
+                  net::message(std::string(bytes, 'x')).substr(0, 100), false);
+    }
     void send_on_last_call(std::string_view message) { send_data(net::message(message), false); }
     void post_over_http2(std::string_view route, std::string_view body) {
       open_stream(net::hpack({{":method", "POST"},
@@ -110,6 +115,7 @@ class Port {
       loop_.run();
       has_worked = cluster_.run_one_round() || buffered_.requests != requests ||
                    service_.next_deadline() <= cluster_.clock.instant;
+      uploads_.admit();
       after_turn();
       for (Connection& connection : connections_) has_worked |= connection.read();
       has_worked |= answers().wake();

@@ -116,6 +116,11 @@ bool Queues::record_streaks(Command& out) {
 void Queues::assign_in_turns(Command& out) {
   std::map<keyspace::NamespaceId, std::deque<std::string>> lines;
   for (const std::string& name : queues_to_plan_) lines[id_of(out.view.namespaces().of_name(name))].push_back(name);
+  // The queues that share a rate take turns too, or the first by name would use all of it.
+  for (auto& [space, names] : lines) {
+    if (const auto last = last_paid_queues_.find(space); last != last_paid_queues_.end())
+      std::ranges::rotate(names, std::ranges::upper_bound(names, last->second));
+  }
   while (out.events_left > 0 && !lines.empty()) {
     auto line = lines.upper_bound(last_served_namespace_);
     if (line == lines.end()) line = lines.begin();
@@ -148,12 +153,26 @@ void Queues::clean_up_owners(Command& out) {
   }
 }
 
-bool Queues::may_start(Instant now, const QueueMap::value_type& entry) {
+RateLimit* Queues::delivery_rate_of(const keyspace::View& view, const std::string& queue) {
+  const keyspace::Namespace* const space = view.namespaces().of_name(queue);
+  if (space == nullptr || space->limit(keyspace::Limit::kReadRate) == 0) return nullptr;
+  RateLimit& rate = delivery_rates_[space->id];
+  rate.set(space->limit(keyspace::Limit::kReadRate));
+  return &rate;
+}
+
+bool Queues::may_start(const Command& out, const QueueMap::value_type& entry) {
   const auto& [name, queue] = entry;
   if (!queue.is_loaded || queue.settings.paused()) return false;
   if (!queue.waiting.has_next() || queue.is_at_running_max()) return false;
+  if (const RateLimit* const rate = delivery_rate_of(out.view, name); rate != nullptr && rate->opens_at() > out.now) {
+    // An operator may raise the rate meanwhile.
+    const Instant next_second = std::chrono::floor<std::chrono::seconds>(out.now) + std::chrono::seconds(1);
+    rate_deadlines_.emplace(std::min(rate->opens_at(), next_second), name);
+    return false;
+  }
   const Instant opens_at = queue.starts.opens_at(queue.starts_in_flight);
-  if (opens_at <= now) return true;
+  if (opens_at <= out.now) return true;
   // With starts in flight, their events make the queue be planned again.
   if (queue.starts_in_flight == 0) rate_deadlines_.emplace(opens_at, name);
   return false;
@@ -209,7 +228,7 @@ Queues::Choice Queues::choose_task(LeaseId lease, Command& out) {
   const Consumers::Consumer& consumer = consumers_.at(lease);
   for (const std::string& name : consumer.record.queues) {
     const auto found = queues_.find(name);
-    if (found == queues_.end() || !may_start(out.now, *found)) continue;
+    if (found == queues_.end() || !may_start(out, *found)) continue;
     const WorkerFailures& failures = found->second.failures;
     if (failures.is_set_aside({lease, consumer.record.worker})) {
       if (const Choice choice = choose_for_set_aside(lease, *found, out); choice.task != nullptr) return choice;
@@ -233,7 +252,7 @@ Queues::Choice Queues::choose_task(LeaseId lease, Command& out) {
 bool Queues::assign_next(const std::string& name, Command& out) {
   const Consumers::Available* const available = consumers_.available_for(name);
   const auto found = queues_.find(name);
-  if (available == nullptr || found == queues_.end() || !may_start(out.now, *found)) return false;
+  if (available == nullptr || found == queues_.end() || !may_start(out, *found)) return false;
   if (assign_probe(*found, out)) return true;
   const bool has_ordinary = found->second.waiting.next(Backlog::Kind::kFresh, Backlog::Kind::kRetry).task != nullptr;
   Choice best;
@@ -325,6 +344,11 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
     if (consumer.record.once) out.builder.erase_record(record);
   }
   out.builder.put(key, consumer.record.worker, lease);
+  if (RateLimit* const rate = delivery_rate_of(out.view, name); rate != nullptr && found) {
+    // A larger value is not sent with its task.
+    if (found->value.size() <= kTaskBytesMax) rate->pay(out.now, found->value.size());
+    last_paid_queues_[id_of(out.view.namespaces().of_name(name))] = name;
+  }
   out.runs.on_start({.queue = name, .task = task.name});
   in_flight_changes_.push_back(
       {.queue = name, .task = task.name, .to = lease, .runs_among_max = runs_among_max, .is_counted = true});

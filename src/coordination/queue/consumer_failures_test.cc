@@ -41,7 +41,7 @@ class FailingConsumersTest : public QueuesTest {
     return out;
   }
   std::string wait_reason() {
-    return std::string(backend_.coordinator().queues().wait_reason(backend_.now, "q").reason);
+    return std::string(backend_.coordinator().queues().wait_reason(backend_.now, backend_.view(), "q").reason);
   }
   std::string postpone(const std::string& task, uint64_t delay_ms) {
     v1::SessionRequest request = operation_of(1);

@@ -43,7 +43,7 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
     out.set_waiting(view.count(keyspace::KeyRange::of(tasks, claim_prefix_end(tasks))));
     return out;
   }
-  const Queues::WaitReason why = queues.wait_reason(now, name);
+  const Queues::WaitReason why = queues.wait_reason(now, view, name);
   out.set_wait_reason(std::string(why.reason));
   out.set_wait_message(std::string(why.message));
   out.set_waiting(static_cast<int64_t>(summary->waiting));

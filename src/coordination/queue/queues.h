@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/rate_limit.h"
 #include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/queue.pb.h"
@@ -112,7 +113,7 @@ class Queues {
     std::string_view reason;
     std::string_view message;
   };
-  [[nodiscard]] WaitReason wait_reason(Instant now, const std::string& name) const;
+  [[nodiscard]] WaitReason wait_reason(Instant now, const keyspace::View& view, const std::string& name) const;
   [[nodiscard]] WorkerTroubles workers_set_aside(const std::string& queue) const;
   [[nodiscard]] Duration age_of(Instant now, Revision revision) const { return revision_times_.age_of(now, revision); }
   void check_state(StateCheck& check) const;
@@ -209,8 +210,10 @@ class Queues {
   // Returns whether it has added anything to the command.
   [[nodiscard]] bool record_streaks(Command& out);
   void assign_in_turns(Command& out);
-  // Returns whether the queue has a task that its limits allow to start. If only the rate does not, it sets a deadline.
-  [[nodiscard]] bool may_start(Instant now, const QueueMap::value_type& entry);
+  // Returns whether the queue has a task that its limits allow to start. If only a rate does not, it sets a deadline.
+  [[nodiscard]] bool may_start(const Command& out, const QueueMap::value_type& entry);
+  // Returns null unless the queue's namespace has a read rate.
+  [[nodiscard]] RateLimit* delivery_rate_of(const keyspace::View& view, const std::string& queue);
   [[nodiscard]] Choice choose_for_set_aside(LeaseId lease, QueueMap::value_type& entry, const Command& out);
   // Returns whether it has assigned a task, or held its line.
   [[nodiscard]] bool assign_probe(QueueMap::value_type& entry, Command& out);
@@ -250,6 +253,9 @@ class Queues {
   std::set<std::pair<Instant, std::string>> rate_deadlines_;  // also for the end of a rest
   std::set<std::string, std::less<>> streaks_to_record_;  // queues whose records of failing consumers may be outdated
   std::set<std::string> queues_behind_suspects_;          // queues that a draining consumer has passed over
+  // Pacing the assignments, and not the messages, delays nothing else on a worker's stream.
+  std::map<keyspace::NamespaceId, RateLimit> delivery_rates_;
+  std::map<keyspace::NamespaceId, std::string> last_paid_queues_;
   keyspace::NamespaceId last_served_namespace_;
   std::string next_queue_to_clean_up_;
   bool may_have_no_queue_ = false;  // if so, the sequencer's record has to go

@@ -6,7 +6,7 @@
 
 namespace conclave::coordination {
 
-Queues::WaitReason Queues::wait_reason(Instant now, const std::string& name) const {
+Queues::WaitReason Queues::wait_reason(Instant now, const keyspace::View& view, const std::string& name) const {
   using enum Backlog::Kind;
   const auto found = queues_.find(name);
   if (found == queues_.end() || found->second.waiting.size() == 0) return {};
@@ -39,9 +39,13 @@ Queues::WaitReason Queues::wait_reason(Instant now, const std::string& name) con
     return {"CRASHES", "tasks that were lost with many workers run in smaller groups, to find the one that crashes"};
   if (std::ranges::all_of(with_places, [&](LeaseId lease) { return queue.failures.is_set_aside(who(lease)); }))
     return {"SET_ASIDE", "the workers with free places are set aside, and rest for up to a minute after a failure"};
-  // Only the leader holds the lines of runs, so other servers still see such a run as the next task.
-  if (next == nullptr || (!run_prefix_in(next->name).empty() && now > next->ready_at + std::chrono::seconds(1)))
+  // Only the leader knows the last two causes, so other servers see just that the next task is not assigned.
+  if (next != nullptr && now < next->ready_at + std::chrono::seconds(1)) return {};
+  const keyspace::Namespace* const space = view.namespaces().of_name(name);
+  if (next == nullptr || !run_prefix_in(next->name).empty())
     return {"SCHEDULE", "a schedule's run waits for the previous one, or for the servers' clocks to agree"};
+  if (space != nullptr && space->limit(keyspace::Limit::kReadRate) != 0)
+    return {"RATE", "tasks are handed out no faster than the namespace's read rate"};
   return {};
 }
 

@@ -116,9 +116,9 @@ std::string error_of_last_run(const keyspace::View& view, const ScheduleProgress
 }
 
 bool is_troubled(const v1::ScheduleDescription& schedule) {
-  if (schedule.settings().paused() || schedule.is_closed()) return false;
-  return schedule.obstacle() != v1::SkippedRuns::NONE || !schedule.fault().empty() || schedule.has_ahead_until() ||
-         schedule.has_overdue_since() || schedule.failed_in_a_row() > 0 ||
+  if (schedule.is_closed()) return false;
+  return schedule.settings().paused() || schedule.obstacle() != v1::SkippedRuns::NONE || !schedule.fault().empty() ||
+         schedule.has_ahead_until() || schedule.has_overdue_since() || schedule.failed_in_a_row() > 0 ||
          schedule.last_skipped().time_ms() > schedule.last().time_ms();
 }
 

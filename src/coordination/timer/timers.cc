@@ -93,7 +93,9 @@ void Timers::read_clock(Instant now, bool is_own_tick) {
   has_clock_record_ = record != nullptr;
   const Duration reading = has_clock_record_ ? decode_clock(record->value).value_or(Duration()) : Duration();
   const bool knows_when = is_own_tick && is_clock_read_ && has_clock_record_;
-  clock_ = {.reading = reading, .at = knows_when ? std::min(now, local_time_of(reading)) : now};
+  // The margin is rounded down by up to this much, which millions of ticks would add up to an early end.
+  constexpr Duration kRounding = std::chrono::nanoseconds(102);
+  clock_ = {.reading = reading, .at = knows_when ? std::min(now, local_time_of(reading) + kRounding) : now};
   is_clock_read_ = true;
 }
 

@@ -465,7 +465,10 @@ void Execution::append_nested_response_header() {
 // Drops the response once it exceeds the size limit. The command itself must continue, because it has started writing
 // and the other replicas apply it too.
 void Execution::enforce_response_limit() {
-  if (reply_.body.size() <= response_options_.bytes_max) return;
+  size_t bytes_max = response_options_.bytes_max;
+  if (reply_.body.size() > kReusedResponseBytesMax && response_options_.bytes_max_of)
+    bytes_max = std::min(bytes_max, response_options_.bytes_max_of(header_.request));
+  if (reply_.body.size() <= bytes_max) return;
   REACHED(keyspace_answer_too_large);
   std::string().swap(reply_.body);  // an assignment would keep the memory
   builds_response_ = false;

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <string>
 #include <vector>
@@ -50,6 +51,8 @@ struct ResponseOptions {
   BootNumber boot;
   // A response that grows beyond this size is dropped, and the reply is kAppliedButResponseTooLarge.
   size_t bytes_max = kResponseBytesMax;
+  // If set, it returns a further limit for the response to CommandHeader::request. It is asked only about large ones.
+  std::function<size_t(uint64_t request)> bytes_max_of;
 };
 
 class Execution {

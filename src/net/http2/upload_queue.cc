@@ -15,14 +15,14 @@ constexpr size_t kSenderBytesMax = size_t{4} << 20;
 UploadQueue::Ticket::Ticket(UploadQueue& queue, Sender& sender, CallHandler& handler, size_t bytes,
                             std::function<void()> on_admitted)
     : queue_(queue), sender_(sender), handler_(handler), bytes_(bytes), on_admitted_(std::move(on_admitted)) {
-  if (sender_.waiting.empty()) sender_.position = queue_.senders_.insert(queue_.senders_.end(), &sender_);
   position_ = sender_.waiting.insert(sender_.waiting.end(), this);
+  if (sender_.waiting.size() == 1) queue_.join_line(sender_);
 }
 
 UploadQueue::Ticket::~Ticket() {
   if (state_ == State::kWaiting) {
     sender_.waiting.erase(position_);
-    if (sender_.waiting.empty()) queue_.senders_.erase(sender_.position);
+    if (sender_.waiting.empty()) queue_.leave_line(sender_);
     return;
   }
   sender_.admitted_bytes -= bytes_;
@@ -35,20 +35,38 @@ void UploadQueue::admit() {
   if (senders_.empty()) return;
   release_overdue();
   const size_t room = service_.upload_room();
-  for (size_t passed_over = 0; admitted_bytes_ < room && passed_over < senders_.size();) {
-    Sender& sender = *senders_.front();
-    senders_.splice(senders_.end(), senders_, senders_.begin());
-    if (sender.admitted_bytes < kSenderBytesMax && sender.waiting.front()->handler_.wants_upload()) {
-      admit_next_of(sender);
-      passed_over = 0;
-    } else {
-      ++passed_over;
-    }
+  while (admitted_bytes_ < room) {
+    Sender* const sender = next_in_turn();
+    if (sender == nullptr) break;
+    admit_next_of(*sender);
   }
   // The timer only causes a turn.
   if (timer_ == 0 && !senders_.empty() && !admitted_.empty()) {
     timer_ = loop_.call_at(admitted_.front()->overdue_at_, [this] { timer_ = 0; });
   }
+}
+
+void UploadQueue::join_line(Sender& sender) {
+  sender.space = sender.waiting.front()->handler_.namespace_of_caller();
+  std::list<Sender*>& line = senders_[sender.space];
+  sender.position = line.insert(line.end(), &sender);
+}
+
+void UploadQueue::leave_line(const Sender& sender) {
+  const auto line = senders_.find(sender.space);
+  line->second.erase(sender.position);
+  if (line->second.empty()) senders_.erase(line);
+}
+
+UploadQueue::Sender* UploadQueue::next_in_turn() {
+  auto line = senders_.upper_bound(last_space_);
+  for (size_t left = senders_.size(); left > 0; --left, ++line) {
+    if (line == senders_.end()) line = senders_.begin();
+    for (Sender* const sender : line->second) {
+      if (sender->admitted_bytes < kSenderBytesMax && sender->waiting.front()->handler_.wants_upload()) return sender;
+    }
+  }
+  return nullptr;
 }
 
 void UploadQueue::release_overdue() {
@@ -62,7 +80,9 @@ void UploadQueue::release_overdue() {
 void UploadQueue::admit_next_of(Sender& sender) {
   Ticket& ticket = *sender.waiting.front();
   admitted_.splice(admitted_.end(), sender.waiting, ticket.position_);
-  if (sender.waiting.empty()) senders_.erase(sender.position);
+  last_space_ = sender.space;
+  leave_line(sender);
+  if (!sender.waiting.empty()) join_line(sender);
   ticket.state_ = Ticket::State::kAdmitted;
   ticket.overdue_at_ = loop_.now() + kUploadOverdueAfter;
   sender.admitted_bytes += ticket.bytes_;

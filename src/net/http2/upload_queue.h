@@ -1,12 +1,13 @@
 // Decides when a client may send a large request. A call's first HTTP/2 window holds only a small one, and is widened
 // when the service has room (Service::upload_room()). Until then the bytes wait at the client, where they delay nobody.
-// Connections take turns. For use inside src/net only.
+// Namespaces take turns, and so do the connections of each. For use inside src/net only.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
 #include <functional>
 #include <list>
+#include <map>
 
 #include "net/loop/loop.h"
 #include "net/server.h"
@@ -19,7 +20,9 @@ class UploadQueue {
   // The uploads of one connection. It must outlive their tickets.
   struct Sender {
     std::list<Ticket*> waiting;
-    std::list<Sender*>::iterator position;  // valid while `waiting` is not empty
+    // These two are valid while `waiting` is not empty.
+    uint64_t space = 0;  // the namespace of its first upload
+    std::list<Sender*>::iterator position;
     size_t admitted_bytes = 0;
   };
 
@@ -55,11 +58,15 @@ class UploadQueue {
 
  private:
   void release_overdue();
+  void join_line(Sender& sender);
+  void leave_line(const Sender& sender);
+  [[nodiscard]] Sender* next_in_turn();
   void admit_next_of(Sender& sender);
 
   Loop& loop_;
   Service& service_;
-  std::list<Sender*> senders_;   // those with waiting uploads, the next in turn first
+  std::map<uint64_t, std::list<Sender*>> senders_;  // those with waiting uploads by namespace, the next in turn first
+  uint64_t last_space_ = 0;
   std::list<Ticket*> admitted_;  // the oldest first, without the overdue ones
   size_t admitted_bytes_ = 0;
   TimerId timer_ = 0;

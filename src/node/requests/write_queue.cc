@@ -160,6 +160,11 @@ bool WriteQueue::shows_loss(const ForwardReply& frame) {
   return question > writes_.at(forwarded_requests_.at(frame.next)).last_question_before;
 }
 
+RequestId WriteQueue::request_id_of(uint64_t request) {
+  const PendingWrite* const found = writes_.find(request);
+  return found == nullptr ? 0 : found->request_id;
+}
+
 void WriteQueue::on_applied(Instant now, const keyspace::Reply& reply) {
   if (reply.header.origin != options_.raft.self || reply.header.boot != options_.raft.boot) return;
   const PendingWrite* const found = writes_.find(reply.header.request);

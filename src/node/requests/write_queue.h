@@ -39,6 +39,8 @@ class WriteQueue {
   // log, so they are safe to propose again (docs/internals/safety.md, rule 4).
   void requeue_writes_from_earlier_terms(Term term);
   void expire(Instant now);
+  // Returns the id of the write with that CommandHeader::request, or zero if nobody waits for it.
+  [[nodiscard]] RequestId request_id_of(uint64_t request);
   // Detaches the proposed and forwarded writes from their clients and returns their request ids. The writes stay
   // queued, because the leader accepts sequence numbers only in order.
   std::vector<RequestId> abandon_in_flight();

@@ -7,7 +7,7 @@
 
 #include "base/time.h"
 
-namespace conclave::api {
+namespace conclave {
 
 // A counter that also knows its rate over the last two to four seconds.
 class RateCounter {
@@ -59,4 +59,4 @@ class RateLimit {
   Instant opens_at_ = Instant::min();
 };
 
-}  // namespace conclave::api
+}  // namespace conclave
