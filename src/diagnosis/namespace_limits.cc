@@ -1,7 +1,6 @@
 #include "diagnosis/namespace_limits.h"
 
 #include <algorithm>
-#include <charconv>
 
 #include "text/quantities.h"
 #include "text/rates.h"
@@ -59,10 +58,7 @@ Result<uint64_t> NamespaceLimit::parse(std::string_view typed) const {
     ASSIGN_OR_RETURN(const double rate, parse_rate(typed, RateOf::kBytes));
     return static_cast<uint64_t>(rate);
   }
-  typed = without_outer_blanks(typed);
-  uint64_t count = 0;
-  const auto [end, error] = std::from_chars(typed.data(), typed.data() + typed.size(), count);
-  if (error == std::errc() && end == typed.data() + typed.size()) return count;
+  if (const Result<uint64_t> count = parse_count(typed)) return *count;
   return fail(ErrorCode::kInvalidArgument, "'{}' is not a whole number, or none", typed);
 }
 

@@ -1,6 +1,7 @@
 #include "text/quantities.h"
 
 #include <algorithm>
+#include <charconv>
 
 namespace conclave {
 
@@ -32,6 +33,18 @@ std::string_view take_decimal(std::string_view& rest) {
   const std::string_view number = rest.substr(0, rest.find_first_not_of("0123456789."));
   rest.remove_prefix(number.size());
   return number == "." || std::ranges::count(number, '.') > 1 ? std::string_view() : number;
+}
+
+Result<uint64_t> parse_count(std::string_view typed) {
+  ASSIGN_OR_RETURN(const std::string text, normalise_quantity(typed));
+  uint64_t count = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), count);
+  if (error == std::errc::result_out_of_range) return refuse_quantity(typed, "is too large");
+  // A spreadsheet or a script may print 20 as 20.0.
+  const std::string_view rest(end, text.data() + text.size());
+  const bool is_whole = rest.empty() || rest == ".0" || rest == ".00";
+  if (error != std::errc() || !is_whole) return refuse_quantity(typed, "is not a whole number");
+  return count;
 }
 
 std::unexpected<Error> refuse_quantity(std::string_view typed, std::string_view cause) {

@@ -1,6 +1,7 @@
 // What the parsers of sizes, durations and rates share.
 #pragma once
 
+#include <cstdint>
 #include <expected>
 #include <string>
 #include <string_view>
@@ -17,6 +18,7 @@ namespace conclave {
 [[nodiscard]] Result<std::string> normalise_quantity(std::string_view typed);
 // Removes the digits and points at the start of `rest`, and returns them. The result is empty unless they are a number.
 [[nodiscard]] std::string_view take_decimal(std::string_view& rest);
+[[nodiscard]] Result<uint64_t> parse_count(std::string_view typed);
 // `cause` continues a sentence that begins with the typed text.
 [[nodiscard]] std::unexpected<Error> refuse_quantity(std::string_view typed, std::string_view cause);
 

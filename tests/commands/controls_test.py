@@ -65,6 +65,39 @@ class Queues(OnOneServer):
         self.assertIn("done;", self.conclave("queue", "show", "q", "a"))
         self.assertRegex(self.conclave("queue", "put", "q", "value", "--prefix", "acme:"), "^acme:[0-9a-f]{16}\n$")
 
+    def test_a_postponed_task_spends_no_attempt(self):
+        self.conclave("queue", "set", "q", "--attempts", "1")
+        self.put("a")
+        self.conclave("queue", "postpone", self.json("queue", "take", "q")["ticket"], "--by", "10ms")
+        self.start("queue", "work", "q", "--postpone", "75=1d", "--", "sh", "-c", "echo ran; exit 75").wait_for("ran")
+        task = self.wait_for_state("a", "LATER")
+        self.assertEqual(task["attempts"], "0")
+        self.assertAlmostEqual(int(task["due_in_ms"]), 86_400_000, delta=120_000)
+
+    def test_status_says_why_tasks_wait_beside_free_places(self):
+        self.conclave("queue", "set", "q", "--running-max", "1")
+        for task in "a", "b":
+            self.put(task)
+        self.start("queue", "work", "q", "--capacity", "2", "--", "sleep", "600")
+        self.wait_for_state("a", "RUNNING")
+        self.assertIn("limit of running tasks", self.conclave("queue", "status", "q"))
+        self.assertEqual(self.json("queue", "status", "q")["queue"]["wait_reason"], "RUNNING_MAX")
+
+    def test_a_repeated_declaration_keeps_what_an_operator_has_done(self):
+        queue = "queue", "create", "q", "--attempts", "3", "--paused"
+        schedule = "schedule", "create", "s", "@daily", "--queue", "q", "--paused"
+        for noun, name, declaration in ("queue", "q", queue), ("schedule", "s", schedule):
+            self.conclave(*declaration)
+            self.assertIn(f"the {noun} '{name}' is paused", self.conclave("doctor", code=None))
+            self.conclave(noun, "resume", name)
+            self.conclave("queue", "set", "q", "--running-max", "5")
+            self.conclave(*declaration)
+            self.assertNotIn("is paused", self.conclave("doctor", code=None))
+        self.assertEqual(self.json("queue", "status", "q")["queue"]["settings"], {"attempts": "3", "running_max": "5"})
+
+    def test_an_error_that_ends_in_a_blank_reaches_the_user(self):
+        self.assertIn("NO_QUEUE", self.refusal("queue", "status", "other ", code=FALSE))
+
     def test_a_failure_can_choose_its_retry(self):
         for task in "65", "75":
             self.put(task)
@@ -116,6 +149,16 @@ class Queues(OnOneServer):
 
 
 class Pools(OnOneServer):
+    def test_weights_and_paces_are_typed_like_other_numbers_and_rates(self):
+        self.conclave("pool", "create", "p", "--shards", "1")
+        for typed, pace in (" +30 ", 30), ("2/s", 120), ("600 / hour", 10), ("None", 0), ("010", 8):
+            self.assertIn(f"--moves-per-minute {pace}\n", self.conclave("pool", "set", "p", "--moves-per-minute", typed))
+        for typed in "1/h", "-1", "1e6", "fast":
+            self.assertIn("--moves-per-minute", self.refusal("pool", "set", "p", f"--moves-per-minute={typed}", code=USAGE))
+        for typed in "+20", " 20\r", "20.0":
+            self.assertEqual(self.json("pool", "weigh", "p", f"0={typed}"), [{"item": "0", "weight": "20"}])
+        self.refusal("pool", "weigh", "p", "0=2.5", code=USAGE)
+
     def test_set_and_retry(self):
         self.conclave("pool", "create", "p", "--shards", "16", "--delay", "1s")
         self.assertIn("--delay 1s --rejoin 30s", self.conclave("pool", "set", "p", "--rejoin", "30s"))

@@ -77,11 +77,10 @@ class Pools(conclave_cli.Cli):
         pool = self.pool((), "--shards", "12", "--rejoin", "1s")
         self.assertEqual(self.status(pool)["pool"]["items"], "12")
         self.assertIn("already exists", self.out("pool", "create", pool + "/", "--rejoin", "1s"))
-        self.assertIn("POOL_DIFFERS", self.cli("pool", "create", pool, code=FALSE).stderr)
-        for other_digits in "8", "101":
-            refused = self.cli("pool", "create", pool, "--shards", other_digits, "--rejoin", "1s", code=FALSE)
-            self.assertIn(f"has the shard {pool}/00,", refused.stderr)
-        self.assertEqual(self.status(pool)["pool"]["items"], "12")
+        self.assertIn("POOL_DIFFERS", self.cli("pool", "create", pool, "--rejoin", "2s", code=FALSE).stderr)
+        for shards, items in ("8", "12"), ("101", "101"):
+            self.cli("pool", "create", pool, "--shards", shards)
+            self.assertEqual(self.status(pool)["pool"]["items"], items)
         self.assertIn(pool, self.out("pool", "status"))
         self.assertIn("the items' keys are kept", self.out("pool", "delete", pool))
         wait_until("it is gone", lambda: self.cli("pool", "status", pool, code=None).returncode == FALSE, LIMIT)

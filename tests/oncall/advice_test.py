@@ -306,6 +306,18 @@ class Work(Advice):
         self.type_in_background(work, COMMAND="true")
         self.wait_healed("tasks_wait")
 
+    def test_advice_for_queue_paused(self):
+        self.start_alone()
+        self.conclave("queue", "create", "emails", "--paused")
+        self.type(*self.advice_for("queue_paused"))
+        self.wait_healed("queue_paused")
+
+    def test_advice_for_schedule_paused(self):
+        self.start_alone()
+        self.conclave("schedule", "create", "report", "@daily", "--queue", "emails", "--paused")
+        self.type(*self.advice_for("schedule_paused"))
+        self.wait_healed("schedule_paused")
+
     def test_advice_for_dead_tasks(self):
         self.start_alone()
         self.conclave("queue", "create", "emails")

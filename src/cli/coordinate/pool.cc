@@ -1,6 +1,6 @@
 // Implements `conclave pool`, apart from the worker in pool_serve.cc.
 #include <algorithm>
-#include <charconv>
+#include <cmath>
 #include <map>
 #include <memory>
 #include <optional>
@@ -25,7 +25,10 @@
 #include "client/core/limits.h"
 #include "text/durations.h"
 #include "text/plural.h"
+#include "text/quantities.h"
 #include "text/quoting.h"
+#include "text/rates.h"
+#include "text/sizes.h"
 
 namespace conclave::cli {
 namespace {
@@ -82,6 +85,23 @@ Outcome<> run_create(const Arguments& arguments) {
   return {};
 }
 
+int64_t parse_pace(const std::string& typed) {
+  if (means_no_limit(typed)) return 0;
+  const Result<double> rate = parse_rate(typed, RateOf::kEvents);
+  double pace = rate.value_or(-1) * (typed.contains('/') ? 60 : 1);
+  // Release 0.4 read 010 as octal, and 0x10 as hexadecimal.
+  if (typed.starts_with('0')) {
+    if (const Result<uint64_t> old = parse_size(typed, {.older_forms = OlderSizeForms::kOfIntegers}))
+      pace = static_cast<double>(*old);
+  }
+  if (!rate && pace < 0) throw UsageError("--moves-per-minute", rate.error().message);
+  if (pace > client::limits::kMovesPerMinuteMax || std::abs(pace - std::round(pace)) > pace * 1e-9) {
+    throw UsageError("--moves-per-minute",
+                     fmt::format("'{}' is not a whole number from 0 to 100000 per minute", typed));
+  }
+  return std::llround(pace);
+}
+
 Outcome<> run_set(const Arguments& arguments) {
   ASSIGN_OR_RETURN(const auto changes, settings_of(arguments));
   const bool has_pace = arguments.moves_per_minute >= 0;
@@ -108,14 +128,12 @@ Outcome<std::map<std::string, uint32_t>> parse_weights(const std::vector<std::st
     if (sign == std::string::npos || sign == 0 || !is_utf8(word))
       return failed(kUsage, fmt::format("'{}' is not ITEM=WEIGHT, such as acme=20", escape_controls(word)));
     const std::string item = word.substr(0, sign);
-    uint32_t weight = 0;
-    const char* const end = word.data() + word.size();
-    if (std::from_chars(word.data() + sign + 1, end, weight).ptr != end || weight == 0 ||
-        weight > client::limits::kItemWeightMax) {
+    const uint64_t weight = parse_count(word.substr(sign + 1)).value_or(0);
+    if (weight == 0 || weight > client::limits::kItemWeightMax) {
       return failed(kUsage,
                     fmt::format("the weight of '{}' must be a whole number from 1 to 1000000", escape_controls(item)));
     }
-    if (!weights.emplace(item, weight).second)
+    if (!weights.emplace(item, static_cast<uint32_t>(weight)).second)
       return failed(kUsage, fmt::format("the item '{}' is named twice", escape_controls(item)));
   }
   return weights;
@@ -358,8 +376,9 @@ void add_pool(const Command& top, std::vector<std::string> after_dashes) {
   add_settings(create, " (default 0s)");
   const Command set = add("set", "change a pool's settings, even while workers are running", &run_set);
   add_settings(set, "");
-  set.add_bounded("--moves-per-minute", arguments->moves_per_minute, {0, client::limits::kMovesPerMinuteMax},
-                  "the most items that are moved in a minute to even out the loads; 0 for no limit");
+  set.add_parsed("--moves-per-minute", "RATE",
+                 "the most items that are moved to even out the loads, such as 30 or 2/s; 0 or none for no limit",
+                 [arguments](const std::string& typed) { arguments->moves_per_minute = parse_pace(typed); });
   const Command weigh = add("weigh", "give items a weight other than 1; without items, list the weights", &run_weigh);
   weigh.add_string_list("ITEM=WEIGHT", arguments->weights, "an item's name and its weight, from 1 to 1000000");
   add_output_flag(weigh, arguments->json);

@@ -21,7 +21,6 @@ struct WorkArguments {
   Duration run_max{};  // zero means no limit
   std::map<int, ExitRule> exit_rules{};
 };
-};
 
 // Call it before starting any thread.
 [[nodiscard]] Outcome<> run_queue_work(const WorkArguments& arguments);

@@ -44,9 +44,21 @@ Outcome<v1::ScheduleSettings> settings_of(const Arguments& arguments) {
   return failed(kUsage, "the expression, the time zone and the queue must be valid UTF-8");
 }
 
+void warn_of_run_left_behind(const v1::ScheduleDescription& schedule) {
+  const std::string& task = schedule.last_task();
+  const std::string queue = task.substr(0, task.rfind('/'));
+  if (!schedule.is_unfinished() || queue == schedule.settings().queue()) return;
+  print_progress(
+      fmt::format("warning: the last run stays in the queue '{}'{} until a worker has done it there, or you run "
+                  "`conclave queue cancel {} {}`",
+                  queue, schedule.blocking_task() == task ? ", and holds up later runs," : "", shell_quote(queue),
+                  shell_quote(task.substr(queue.size() + 1))));
+}
+
 void print_next_runs(const Arguments& arguments, const v1::ScheduleChanged& changed) {
   if (const std::string warning = calendar::warning_about_zone(arguments.settings.time_zone()); !warning.empty())
     print_progress("warning: " + warning);
+  warn_of_run_left_behind(changed.schedule());
   if (arguments.json) return fmt::print("{}\n", json_message(changed));
   const v1::ScheduleDescription& schedule = changed.schedule();
   std::vector<std::string> runs;

@@ -141,6 +141,42 @@ std::string with_separators(const std::string& text) {
                      *time / 100 % 100, *time % 100, is_of_backup ? "" : "z", rest.rest());
 }
 
+// Removes what says nothing more about the instant: the note of a schedule's run, as in "cest (02:30 does not exist)",
+// a browser's or Go's name of the zone behind an offset, and Go's monotonic clock, as in "+0100 cet m=+0.5".
+std::string without_remarks(std::string text) {
+  for (const std::string_view space : {"\u00a0", "\u202f"}) {
+    for (size_t at = text.find(space); at != std::string::npos; at = text.find(space))
+      text.replace(at, space.size(), " ");
+  }
+  if (const size_t note = text.find(" (");
+      note != std::string::npos && TimeScanner(std::string_view(text).substr(note + 2)).number(2, 2))
+    text.erase(note);
+  const size_t sign = text.find_first_of("+-", text.find(':'));
+  if (sign == std::string::npos || text.contains("..")) return text;
+  TimeScanner rest(std::string_view(text).substr(sign + 1));
+  // A year may follow the offset too.
+  if (rest.number(4, 4) && rest.take(" ") && !rest.number(1, 1)) text.erase(sign + 5);
+  return text;
+}
+
+// Rewrites 2026/12/29 of Go's log, and a browser's 12/29/2026, 29/12/2026 or 29.12.2026, as 2026-12-29.
+Result<std::string> with_year_first(std::string_view typed, const std::string& text) {
+  TimeScanner rest(text);
+  rest.skip_spaces();
+  const std::optional<int64_t> first = rest.number(1, 4);
+  const std::string_view mark = rest.rest().starts_with('.') ? "." : "/";
+  const std::optional<int64_t> second = rest.take(mark) ? rest.number(1, 2) : std::nullopt;
+  const std::optional<int64_t> third = rest.take(mark) ? rest.number(1, 4) : std::nullopt;
+  if (!first || !second || !third) return text;
+  rest.take(",");
+  if (*first > 31) return fmt::format("{}-{}-{}{}", *first, *second, *third, rest.rest());
+  if (mark == "." || *first > 12) return fmt::format("{}-{}-{}{}", *third, *second, *first, rest.rest());
+  if (*second > 12 || first == second) return fmt::format("{}-{}-{}{}", *third, *first, *second, rest.rest());
+  return fail(ErrorCode::kInvalidArgument,
+              "the date of '{0}' is ambiguous: write {1}-{2:02}-{3:02} or {1}-{3:02}-{2:02}", typed, *third, *first,
+              *second);
+}
+
 // Returns the days since 1970.
 std::optional<int64_t> take_date(TimeScanner& text) {
   TimeScanner ahead = text;
@@ -327,10 +363,8 @@ Result<TypedTime> parse_time(std::string_view typed, int64_t now_ms) {
   if (const Result<void> zone = check_local_zone(); !zone) return std::unexpected(zone.error());
   // History prints this if it knows only the later end of a time.
   if (typed.starts_with("before ")) typed.remove_prefix(typed.find(' ') + 1);
-  // A schedule's run can have a note, as in "03:00 CEST (02:30 does not exist)".
-  const size_t note = typed.find(" (");
-  const bool has_note = note != std::string_view::npos && TimeScanner(typed.substr(note + 2)).number(2, 2);
-  std::string lower = with_separators(with_numeric_date(in_lower_case(has_note ? typed.substr(0, note) : typed)));
+  ASSIGN_OR_RETURN(std::string lower, with_year_first(typed, without_remarks(in_lower_case(typed))));
+  lower = with_separators(with_numeric_date(lower));
   lower.erase(lower.find_last_not_of(' ') + 1);
   TimeScanner text(lower);
   text.skip_spaces();

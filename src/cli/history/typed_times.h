@@ -17,9 +17,9 @@ struct TypedTime {
 };
 
 // Accepts now, 90m, 2h ago, 03:00, 3:04:05.250, 3am, yesterday 23:00, 2027-01-31, 2027-01-31T03:00, @1801364400, and
-// the output of `date` in English, and every time that Conclave prints. A time of day may end with Z, an offset, a
-// zone such as Europe/Berlin, or an abbreviation that is the local zone's or has only one meaning. Without a day, it
-// means the most recent such time.
+// the output of `date` in English, of browsers and of Go, and every time that Conclave prints. A time of day may end
+// with Z, an offset, a zone such as Europe/Berlin, or an abbreviation that is the local zone's or has only one meaning.
+// Without a day, it means the most recent such time.
 [[nodiscard]] Result<TypedTime> parse_time(std::string_view typed, int64_t now_ms);
 
 // Fails if TZ is neither a known zone nor a POSIX rule. The C library would silently use UTC.

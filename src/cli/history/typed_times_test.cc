@@ -66,6 +66,17 @@ TEST_F(TypedTimes, MayBeTheOutputOfDate) {
     EXPECT_TRUE(read(typed).contains("is not a time")) << typed;
 }
 
+TEST_F(TypedTimes, MayComeFromABrowserOrFromGo) {
+  for (const char* typed :
+       {"Thu Oct 15 2026 20:35:16 GMT+0200 (Central European Summer Time)", "Thu, 15 Oct 2026 18:35:16 GMT",
+        "10/15/2026, 8:35:16\u202fPM", "15/10/2026, 20:35:16", "15.10.2026, 20:35:16", "2026/10/15 20:35:16",
+        "Oct 15, 2026, 8:35:16 PM", "2026-10-15 18:35:16 +0000 UTC", "2026-10-15 15:35:16 -0300 -03 m=+0.000012",
+        "Thu Oct 15 14:35:16 -0400 2026"}) {
+    EXPECT_EQ(read(typed), "2026-10-15T18:35:16.000Z +1000") << typed;
+  }
+  EXPECT_TRUE(read("10/5/2026, 8:35:16 PM").contains("write 2026-10-05 or 2026-05-10"));
+}
+
 TEST_F(TypedTimes, MayBeAnyThatWePrint) {
   set_zone("America/Chicago");
   for (const char* typed : {"Sun 2026-03-29 03:00 CEST", "Sun 2026-03-29 03:00 CEST (02:30 does not exist)",

@@ -15,6 +15,7 @@
 #include "cli/namespace/survey.h"
 #include "diagnosis/namespace_limits.h"
 #include "text/quoting.h"
+#include "text/sizes.h"
 
 namespace conclave::cli {
 namespace {
@@ -38,6 +39,10 @@ void print_result(const std::string& what, const v1::NamespaceDescription& space
   }
   if (parts.empty()) parts.emplace_back("no limits");
   fmt::print("{}: {}{}\n", escape_controls(what), space.closed() ? "closed, " : "", fmt::join(parts, ", "));
+  if (space.limits().stored_bytes() != 0 && space.usage().stored_bytes() > space.limits().stored_bytes()) {
+    print_progress(fmt::format("warning: the namespace stores {}, so new data is refused from now on",
+                               describe_size(space.usage().stored_bytes())));
+  }
 }
 
 // An older server ignores a limit that it does not know.
@@ -114,6 +119,10 @@ Outcome<> erase(const Arguments& arguments, Endpoints& cluster) {
   request.set_name(arguments.name);
   RETURN_IF_ERROR(cluster.write(rpc::namespaces::kDelete, request));
   fmt::print("deleted namespace {}; its keys, role and users are kept, without limits\n", arguments.name);
+  (void)std::fflush(stdout);
+  print_progress(fmt::format(
+      "warning: its role still opens its prefix. Before another team gets that, run `conclave role delete {}`",
+      arguments.name));
   return {};
 }
 

@@ -17,7 +17,9 @@
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "conclave/v1/auth.pb.h"
+#include "conclave/v1/schedule.pb.h"
 #include "etcd/rpc.pb.h"
+#include "text/plural.h"
 #include "text/quoting.h"
 
 namespace conclave::cli {
@@ -165,7 +167,7 @@ class AccessCommands {
   Outcome<> delete_user() {
     pb::AuthUserDeleteRequest request;
     request.set_name(arguments_.user);
-    return change(rpc::etcd::auth::kUserDelete, request, "deleted user " + arguments_.user);
+    return take_away(rpc::etcd::auth::kUserDelete, request, "deleted user " + arguments_.user);
   }
 
   Outcome<> get_user() {
@@ -201,8 +203,8 @@ class AccessCommands {
     pb::AuthUserRevokeRoleRequest request;
     request.set_name(arguments_.user);
     request.set_role(arguments_.role);
-    return change(rpc::etcd::auth::kUserRevokeRole, request,
-                  fmt::format("revoked role {} from user {}", arguments_.role, arguments_.user));
+    return take_away(rpc::etcd::auth::kUserRevokeRole, request,
+                     fmt::format("revoked role {} from user {}", arguments_.role, arguments_.user));
   }
 
   Outcome<> sign_out() {
@@ -221,7 +223,7 @@ class AccessCommands {
   Outcome<> delete_role() {
     pb::AuthRoleDeleteRequest request;
     request.set_role(arguments_.role);
-    return change(rpc::etcd::auth::kRoleDelete, request, "deleted role " + arguments_.role);
+    return take_away(rpc::etcd::auth::kRoleDelete, request, "deleted role " + arguments_.role);
   }
 
   Outcome<> get_role() {
@@ -268,11 +270,38 @@ class AccessCommands {
     request.set_role(arguments_.role);
     request.set_key(keys.key);
     request.set_range_end(keys.end);
-    return change(rpc::etcd::auth::kRoleRevokePermission, request,
-                  fmt::format("revoked {} from role {}", key_range_text(keys), arguments_.role));
+    return take_away(rpc::etcd::auth::kRoleRevokePermission, request,
+                     fmt::format("revoked {} from role {}", key_range_text(keys), arguments_.role));
   }
 
  private:
+  // Like change(), and then warns of the schedules whose creators may no longer put their tasks.
+  template <class Request, class Response>
+  Outcome<> take_away(rpc::Method<Request, Response> method, const Request& request, const std::string& done) {
+    RETURN_IF_ERROR(change(method, request, done));
+    (void)std::fflush(stdout);
+    warn_of_stopped_schedules();
+    return {};
+  }
+
+  void warn_of_stopped_schedules() {
+    v1::ListSchedules request;
+    request.set_only_troubled(true);
+    std::vector<std::string> stopped;
+    while (const auto page = endpoints_.read(rpc::schedules::kList, request)) {
+      for (const v1::ScheduleDescription& schedule : page->schedules()) {
+        if (schedule.obstacle() == v1::SkippedRuns::NO_PERMISSION) stopped.push_back(schedule.name());
+      }
+      if (!page->more()) break;
+      request.set_after(page->last());
+    }
+    if (stopped.empty()) return;
+    print_progress(fmt::format(
+        "warning: {} cannot run without the creator's permission. Run `conclave schedule set --take-over {}`{}",
+        format_count(stopped.size(), "schedule"), quote_final_argument(stopped.front()),
+        stopped.size() > 1 ? "; `conclave doctor` names the others" : ""));
+  }
+
   // A mistyped name must not leave a user without a namespace behind.
   [[nodiscard]] Outcome<> check_namespace() {
     if (arguments_.role == "default" || !is_utf8(arguments_.role))

@@ -169,20 +169,24 @@ Outcome<> list_members(Endpoints& endpoints, const Arguments& arguments) {
   return {};
 }
 
-// Returns the command line that starts the new server.
-std::string start_command_line(const MemberListResponse& members, const server::JoinEntry& server_entry,
-                               uint64_t cluster) {
+std::string join_list_of(const MemberListResponse& members, const server::JoinEntry& server_entry) {
   std::string join;
-  bool secure = false;
   for (const Member& member : members.members()) {
     if (member.name().empty() || member.peerurls().empty() || member.name() == server_entry.name) continue;
     const std::string& url = member.peerurls(0);
-    secure |= url.starts_with("https://");
     join += fmt::format("{}={},", member.name(), url.substr(url.find("//") + 2));
   }
-  std::string line =
-      fmt::format("conclave start --name {} --join {}{}={} --cluster {:016x} --data {}", server_entry.name, join,
-                  server_entry.name, server_entry.address().text(), cluster, server_entry.name);
+  return fmt::format("{}{}={}", join, server_entry.name, server_entry.address().text());
+}
+
+// Returns the command line that starts the new server.
+std::string start_command_line(const MemberListResponse& members, const server::JoinEntry& server_entry,
+                               uint64_t cluster) {
+  const bool secure = std::ranges::any_of(members.members(), [](const Member& member) {
+    return !member.peerurls().empty() && member.peerurls(0).starts_with("https://");
+  });
+  std::string line = fmt::format("conclave start --name {0} --join {1} --cluster {2:016x} --data {0}",
+                                 server_entry.name, join_list_of(members, server_entry), cluster);
   if (secure)
     line += fmt::format(" --peer-cert peer-{0}.pem --peer-key peer-{0}.key --peer-ca ca.pem", server_entry.name);
   return line;
@@ -249,11 +253,15 @@ Outcome<> add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   ASSIGN_OR_RETURN(const auto members, list(endpoints, timeout));
   const std::string line = start_command_line(members, server_entry, answer->cluster_id()) +
                            (arguments.zone.empty() ? "" : " --zone " + arguments.zone);
+  const std::string config = fmt::format("name = \"{}\"\njoin = \"{}\"\ncluster = \"{:016x}\"\n{}", server_entry.name,
+                                         join_list_of(members, server_entry), answer->cluster_id(),
+                                         arguments.zone.empty() ? "" : fmt::format("zone = \"{}\"\n", arguments.zone));
   if (!replaces && members.members_size() == 2) advise_founder(members, answer->id());
   if (arguments.json) {
     print_json(Json::object({{"cluster", json_hex(answer->cluster_id())},
                              {"id", json_hex(answer->id())},
                              {"start", line},
+                             {"config", config},
                              {"members", json_array(members.members(), json_of_server)}}));
     return {};
   }
@@ -266,6 +274,10 @@ Outcome<> add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
                              : arguments.learner ? " as a learner, which does not vote"
                                                  : ", which votes once it has caught up"));
   fmt::print("{}\n", line);
+  (void)std::fflush(stdout);
+  print_progress(
+      "or, if it was installed from a package, set these lines in /etc/conclave/conclave.toml and start its service:");
+  (void)std::fputs(config.c_str(), stderr);
   return {};
 }
 
@@ -288,6 +300,9 @@ Outcome<> change_member(Endpoints& endpoints, const Arguments& arguments, rpc::M
     return std::unexpected(explain_refusal(change, answer.error()));
   }
   warn_of_zone_loss(view, member.id(), kPromotes ? std::optional(status.zone()) : std::nullopt);
+  if (!member.islearner() && std::ranges::count(answer->members(), false, &Member::islearner) == 1)
+    print_progress(
+        "warning: one voter is left. The cluster stops whenever it does, and loses writes if its disk is lost");
   if (arguments.json) {
     print_json(
         Json::object({{"id", json_hex(member.id())}, {"members", json_array(answer->members(), json_of_server)}}));

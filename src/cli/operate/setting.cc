@@ -72,6 +72,21 @@ Outcome<> call_and_print(const Arguments& arguments, rpc::Method<Request, v1::Se
   return {};
 }
 
+Outcome<> set_quota(const Arguments& arguments) {
+  v1::ChangeSettingsRequest request;
+  request.mutable_settings()->set_quota_bytes(arguments.bytes);
+  ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments.common));
+  ASSIGN_OR_RETURN(const auto answer, endpoints.ask(rpc::cluster::kChangeSettings, request,
+                                                    RetryPolicy::kIdempotentWrite, arguments.common.timeout));
+  print(answer, arguments.json);
+  const uint64_t stored =
+      endpoints.view(arguments.common.timeout).value_or(v1::StatusResponse()).usage().memory_bytes();
+  if (arguments.bytes != 0 && stored > arguments.bytes)
+    print_progress(
+        fmt::format("warning: the cluster stores {}, so new data is refused from now on", describe_size(stored)));
+  return {};
+}
+
 void add_common_flags(const Command& verb, const std::shared_ptr<Arguments>& arguments) {
   add_connection_flags(verb, arguments->common);
   add_output_flag(verb, arguments->json);
@@ -107,11 +122,7 @@ void add_setting(const Command& top) {
                 "such as 4GiB, or none");
   quota.allow_none("SIZE");
   quota.require("SIZE");
-  quota.on_run([arguments] {
-    v1::ChangeSettingsRequest request;
-    request.mutable_settings()->set_quota_bytes(arguments->bytes);
-    return call_and_print(*arguments, rpc::cluster::kChangeSettings, request, RetryPolicy::kIdempotentWrite);
-  });
+  quota.on_run([arguments] { return set_quota(*arguments); });
   const Command timeout =
       setting.add_subcommand("election-timeout", "how long to wait for a silent leader before electing another");
   add_common_flags(timeout, arguments);

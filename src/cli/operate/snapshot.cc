@@ -187,6 +187,8 @@ Outcome<> run_restore(const server::RestoreOptions& options) {
       "compacted\n",
       options.data, options.name, begun.cluster.value(), begun.revision_before, begun.revision);
   std::fflush(stdout);
+  if (!begun.has_keys)
+    print_progress("warning: this backup has no keys. If it was made after the data was lost, restore an older one");
   print_progress(
       options.join.empty() ? fmt::format("start it: conclave start --name {} --data {}", options.name, options.data)
       : server::parse_join(options.join)->size() == 1

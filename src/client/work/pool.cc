@@ -165,8 +165,9 @@ Error with_missing_shards(Error error) {
   return error;
 }
 
-// Shards 0 and 00 would be two items with two owners, so the first shard fixes the length of all names.
-std::expected<void, Error> create_first_shard(Client& client, const std::string& pool, size_t digits) {
+// Shards 0 and 00 would be two items with two owners, so the first shard fixes the least length of all names.
+// Returns that length.
+std::expected<size_t, Error> create_first_shard(Client& client, const std::string& pool, size_t digits) {
   Transaction look;
   Transaction make;
   for (size_t length = 1; length <= fmt::formatted_size("{}", limits::kShardsMax - 1); ++length) {
@@ -178,12 +179,9 @@ std::expected<void, Error> create_first_shard(Client& client, const std::string&
   while (true) {
     const auto seen = client.kv().commit(look);
     if (!seen) return std::unexpected(with_missing_shards(seen.error()));
-    if (seen->read[digits - 1]) return {};
+    if (seen->read[digits - 1]) return digits;
     for (size_t i = 0; i < look.reads.size(); ++i) {
-      if (!seen->read[i]) continue;
-      return std::unexpected(Error{
-          ErrorKind::kRejected, reason::kPoolDiffers,
-          fmt::format("the pool has the shard {}, and that many shards would add {} beside it", look.reads[i], own)});
+      if (seen->read[i]) return i + 1;
     }
     if (const auto made = client.kv().commit(make); !made) return std::unexpected(with_missing_shards(made.error()));
   }
@@ -229,9 +227,11 @@ std::expected<bool, Error> Client::create_pool(const std::string& pool, const Po
   request.mutable_settings()->set_rejoin_ms(in_bounds(options.rejoin));
   const auto created = call_unary(*io_, rpc::pools::kCreate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!created) return std::unexpected(created.error());
-  const size_t digits = fmt::formatted_size("{}", std::max(options.shards, 1U) - 1);
+  size_t digits = fmt::formatted_size("{}", std::max(options.shards, 1U) - 1);
   if (options.shards > 0) {
-    if (const auto first = create_first_shard(*this, pool, digits); !first) return std::unexpected(first.error());
+    const auto length = create_first_shard(*this, pool, digits);
+    if (!length) return std::unexpected(length.error());
+    digits = *length;
   }
   for (uint32_t first = 0; first < options.shards;) {
     const uint32_t last = std::min(first + kShardsPerTransaction, options.shards);

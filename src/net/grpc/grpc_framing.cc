@@ -198,9 +198,11 @@ std::string percent_encode(std::string_view text) {
   static constexpr std::string_view kHex = "0123456789ABCDEF";
   std::string out;
   out.reserve(text.size());
-  for (const char c : text) {
+  for (const char& c : text) {
     const auto byte = static_cast<unsigned char>(c);
-    if (byte >= 0x20 && byte <= 0x7e && c != '%') {
+    // HTTP/2 forbids a blank at either end of a header's value.
+    const bool is_outer_blank = c == ' ' && (&c == &text.front() || &c == &text.back());
+    if (byte >= 0x20 && byte <= 0x7e && c != '%' && !is_outer_blank) {
       out.push_back(c);
     } else {
       out.push_back('%');

@@ -145,6 +145,7 @@ TEST(PercentCoding, ComesBackTheSame) {
   for (const char c : encoded) EXPECT_TRUE(c >= 0x20 && c <= 0x7e);
   EXPECT_EQ(percent_decode(encoded), all);
   EXPECT_EQ(percent_encode("50 % \n"), "50 %25 %0A");
+  EXPECT_EQ(percent_encode(" no queue a "), "%20no queue a%20");
   EXPECT_EQ(percent_decode("%zz %4 %41%"), "%zz %4 A%");
 }
 

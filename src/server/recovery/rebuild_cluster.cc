@@ -63,6 +63,7 @@ Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewSe
                                        Term term) {
   env::PosixClock clock;
   RebuiltCluster begun{.index = old.last.index, .revision_before = keyspace.revision().value()};
+  begun.has_keys = keyspace.store().tree().totals({.kind = keyspace::KeyRange::Kind::kFrom}).live_keys > 0;
   node::retire_sessions(keyspace);
   node::forget_members(keyspace.tables());
   coordination::mark_schedules_as_restored(keyspace.tables());
