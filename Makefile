@@ -13,7 +13,7 @@ SEED ?= 1
 
 .PHONY: help setup build package server-packages test nightly release-check interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks \
   bench fuzz asan tsan tidy format btrfs plain planted digests differential kubernetes control-plane helm streams links year fencing \
-  endurance machine pods power-cuts clean
+  frameworks endurance machine pods power-cuts clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
 define release
@@ -238,6 +238,11 @@ fencing:
 	$(call release,fencing,conclave)
 	@tools/python_tool.sh python -B tests/fencing/postgresql_test.py -v
 	@tools/python_tool.sh python -B tests/fencing/s3_test.py -v
+
+## make frameworks  the Python library in Django with PostgreSQL, and in FastAPI; needs micromamba
+frameworks:
+	$(call release,frameworks,conclave)
+	@tests/service/frameworks.sh -v
 
 ## make machine   the Debian package under systemd in qemu: installed, upgraded, rebooted and removed; needs root
 machine:

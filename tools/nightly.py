@@ -109,6 +109,7 @@ def all_steps() -> Iterator[Step]:
     yield Step("links", "make links", ALL_CODE)
     yield Step("year", "make year", ALL_CODE)
     yield Step("fencing", "make fencing", ALL_CODE)
+    yield Step("frameworks", "make frameworks", ALL_CODE)
     yield Step("btrfs", "make btrfs", ALL_CODE)
     yield Step("arm64", "make arm64-test", ALL_CODE)
     yield Step("hostile", "make hostile", ALL_CODE)

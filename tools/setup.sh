@@ -9,7 +9,7 @@
 #
 # `setup.sh package [amd64|arm64]` is `server` plus what the server's packages need for that architecture.
 # `setup.sh libraries` is only what the libraries' packages need. `make package` asks for both.
-# The purposes `fencing`, `kubernetes`, `machine` and `pods` add the databases, control plane, qemu and kubelet of the larger tests.
+# The purposes `fencing`, `frameworks`, `kubernetes`, `machine` and `pods` add the databases, control plane, qemu and kubelet of the larger tests.
 #
 # The time zone rules are compiled in, so each purpose also upgrades tzdata if apt knows a newer one, and `package` asks for that.
 #
@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 usage() {
-  echo "usage: tools/setup.sh [server | test | all | lint | developer | fencing | kubernetes | machine | pods | libraries | package [amd64 | arm64]]" >&2
+  echo "usage: tools/setup.sh [server | test | all | lint | developer | fencing | frameworks | kubernetes | machine | pods | libraries | package [amd64 | arm64]]" >&2
   exit 2
 }
 
@@ -142,6 +142,7 @@ for_developer() {
 }
 
 for_fencing() { for_test; }
+for_frameworks() { for_test; }
 for_kubernetes() { for_all; }
 
 for_machine() {
@@ -308,7 +309,7 @@ show_progress() {
 
 purpose=${1:-developer}
 case $purpose:$# in
-  server:1 | test:1 | all:1 | lint:1 | developer:[01] | fencing:1 | kubernetes:1 | machine:1 | pods:1 | libraries:1 | package:[12])
+  server:1 | test:1 | all:1 | lint:1 | developer:[01] | fencing:1 | frameworks:1 | kubernetes:1 | machine:1 | pods:1 | libraries:1 | package:[12])
     "for_$purpose" "${@:2}"
     ;;
   *) usage ;;
@@ -324,10 +325,10 @@ case $purpose in
     unpack kubernetes-client kubectl
     install_kubernetes_validate
     ;;
-  fencing)
+  fencing | frameworks)
     # Debian's package of PostgreSQL would start a service.
     compgen -G '/usr/lib/postgresql/*/bin/postgres' > /dev/null || from_conda_forge postgresql postgres
-    from_conda_forge seaweedfs=4.18 weed
+    if [ "$purpose" = fencing ]; then from_conda_forge seaweedfs=4.18 weed; else from_conda_forge python=3.14 python3.14; fi
     ;;
   pods)
     from_conda_forge kubernetes-node=1.34.3 kubelet kube-proxy

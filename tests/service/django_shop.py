@@ -1,0 +1,15 @@
+"""The tasks of frameworks_test.py."""
+from django.db import connection
+from django.tasks import task
+
+
+def insert(number, attempt):
+    with connection.cursor() as cursor:
+        cursor.execute("INSERT INTO receipts VALUES (%s, %s)", [number, attempt])
+
+
+@task(takes_context=True)
+def receipt(context, number, breaks_connection=False):
+    if breaks_connection and context.attempt == 1:
+        connection.cursor().execute("SELECT pg_terminate_backend(pg_backend_pid())")
+    insert(number, context.attempt)
