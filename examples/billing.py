@@ -7,23 +7,22 @@ Run any number of copies, each under a name that it keeps across restarts. None 
     conclave kv put meters/acme '{"price": 3}'      # adds a meter, or changes its price
     conclave kv get bills/acme
 
-SIGTERM is for a deploy: the meters wait for the next process of this name. Ctrl-C hands them over to the other processes.
+After SIGTERM, the meters wait a minute for the next process of this name. `conclave pool drain meters NAME` hands them over instead.
 """
-import concurrent.futures
 import json
 import logging
-import signal
 import sys
-import time
 
 import conclave
 
 NAME = sys.argv[1]
-REPORT_SECONDS = float(sys.argv[2]) if len(sys.argv) > 2 else 60
+REPORT_SECONDS = int(sys.argv[2]) if len(sys.argv) > 2 else 60
 
-client = conclave.connect()
+service = conclave.Service(keep=60)
+client = service.client
 
 
+@service.serve("meters", name=NAME)
 def read_meter(meter: conclave.Item) -> None:
     """The pool runs this in one process for each meter. A real service would hold a connection to the device here."""
     logging.info("reading %s", meter.name)
@@ -40,6 +39,7 @@ def read_meter(meter: conclave.Item) -> None:
             continue  # The cursor shows whether the reading was stored.
 
 
+@service.work("readings", at_once=4, run_max=30, running_per_key_max=1, attempts=5)
 def book(task: conclave.Task) -> None:
     """The bill is written in the transaction that completes the task, so no reading counts twice."""
     key, reading = "bills/" + task.name.partition(":")[0], task.json()
@@ -51,6 +51,7 @@ def book(task: conclave.Task) -> None:
                delete=task.key, guard=task)
 
 
+@service.cron("reports", f"@every {REPORT_SECONDS}s")
 def report(task: conclave.Task) -> None:
     """The task's name ends with the start of its period."""
     backlog = client.describe_queue("readings")
@@ -59,30 +60,6 @@ def report(task: conclave.Task) -> None:
     logging.info("reported %s", task.name)
 
 
-def main() -> None:
-    logging.basicConfig(level=logging.INFO, format="%(message)s")
-    signal.signal(signal.SIGTERM, lambda *_: client.drain(keep=60))
-    signal.signal(signal.SIGINT, lambda *_: client.drain())
-    try:
-        client.create_pool("meters")
-    except conclave.Rejected as error:
-        if error.reason != "POOL_DIFFERS":
-            raise
-        logging.info("keeping the operator's settings: %s", error)
-    client.create_queue("readings")
-    client.update_queue("readings", running_per_key_max=1, attempts=5)
-    with concurrent.futures.ThreadPoolExecutor(4) as threads:
-        parts = [threads.submit(client.serve, "meters", read_meter, name=NAME),
-                 threads.submit(client.work, "readings", book, at_once=4, run_max=30),
-                 threads.submit(client.every, REPORT_SECONDS, "reports", "", name="report"),
-                 threads.submit(client.work, "reports", report)]
-        # They all outlast outages. If one of them ends for another reason, the others follow.
-        while not any(part.done() for part in parts):
-            time.sleep(0.2)  # A wait without an end could miss a signal that another thread has received.
-        client.drain()
-    for part in parts:
-        part.result()
-
-
 if __name__ == "__main__":
-    main()
+    logging.basicConfig(level=logging.INFO, format="%(message)s")
+    service.run()

@@ -16,8 +16,8 @@ import conclave.aio
 
 pytestmark = pytest.mark.parametrize("site", ["plain", "secured"], indirect=True)
 
-# tests/manual runs the third, and test_testing.py the last.
-FIRST_PROGRAM, OVERVIEW, _, TASKS, KEYS, PREFIXES, ASYNCIO, IN_THREAD, _ = python_blocks("docs/clients/python.md")
+# tests/manual runs the second, and test_testing.py the last.
+FIRST_PROGRAM, _, OVERVIEW, TASKS, KEYS, PREFIXES, ASYNCIO, _ = python_blocks("docs/clients/python.md")
 CONNECT, LOCK, ELECTION, GROUP, POOL, QUEUE = OVERVIEW.split("\n\n")
 
 
@@ -103,8 +103,7 @@ def test_the_complete_programs(site):
 
 
 def test_a_cancelled_block_keeps_its_lock_until_its_thread_ends(site):
-    names, has_begun, may_end = {}, threading.Event(), threading.Event()
-    exec(IN_THREAD, names)
+    has_begun, may_end = threading.Event(), threading.Event()
 
     def work(held):
         held.check()
@@ -113,7 +112,7 @@ def test_a_cancelled_block_keeps_its_lock_until_its_thread_ends(site):
 
     async def hold():
         async with conclave.aio.connect(ttl=30) as client, client.lock("l") as held:
-            await names["in_thread"](work, held)
+            await conclave.aio.to_thread(work, held)
 
     async def cancel():
         holder = asyncio.create_task(hold())
@@ -130,7 +129,7 @@ def test_a_cancelled_block_keeps_its_lock_until_its_thread_ends(site):
 
 
 @pytest.mark.parametrize("page", ["docs/use/elections.md", "docs/start/recipes.md"])
-def test_the_leaders_outlast_failed_writes(client, monkeypatch, page):
+def test_the_leaders_outlast_failed_writes(site, monkeypatch, page):
     failures = [conclave.NotApplied("NO_SERVER", "an outage"), conclave.Unknown("UNKNOWN_OUTCOME", "a failover")]
     written = threading.Event()
 
@@ -139,12 +138,12 @@ def test_the_leaders_outlast_failed_writes(client, monkeypatch, page):
             raise failures.pop()
         written.set()
 
-    monkeypatch.setattr(conclave, "connect", lambda: SimpleNamespace(elect=client.elect, get=lambda _: None, put=put))
-    running = background(exec, python_blocks(page)[0], {})
-    eventually(lambda: written.is_set() or running.done())
-    client.close()
-    running.result(LIMIT)
-    assert written.is_set()
+    monkeypatch.setattr("conclave._service.LEADER_PAUSE_MIN", 0.01)
+    monkeypatch.setattr(conclave.Client, "put", put)
+    names = {}
+    exec(python_blocks(page)[0].removesuffix("service.run()\n"), names)
+    with names["service"]:
+        assert written.wait(LIMIT)
 
 
 @pytest.fixture(scope="module")

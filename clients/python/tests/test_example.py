@@ -16,7 +16,7 @@ def start(site, tmp_path):
 
     def start_one(name):
         with (tmp_path / f"{len(processes)}.log").open("w") as log:
-            processes.append(subprocess.Popen([sys.executable, ROOT / "examples/billing.py", name, "0.5"], stderr=log,
+            processes.append(subprocess.Popen([sys.executable, ROOT / "examples/billing.py", name, "1"], stderr=log,
                                               env={**os.environ, "PYTHONPATH": str(ROOT / "clients/python/src")}))
         return processes[-1]
 
