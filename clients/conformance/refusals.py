@@ -1,5 +1,5 @@
 """A proxy that refuses requests with its own error page."""
-from scenario import SHORT_TTL, IsolatedScenario, language
+from scenario import SHORT_TTL, IsolatedScenario, language, wait_until
 
 from harness.proxy import Proxy, as_it_comes, asks_for_http2
 
@@ -48,5 +48,29 @@ class Refusals(IsolatedScenario):
     def test_an_enqueue_stays_in_doubt_if_its_session_is_refused(self):
         proxy = self.proxy_that_forbids(lambda _: not proxy.loses_response_to)
         proxy.loses_response_to = b"/v1/queue/enqueue"
-        answer = self.driver(endpoints=proxy.endpoint, ttl=9).answer_to("enqueue", name="queue", task="t", value="v")
+        answer = self.driver(endpoints=proxy.endpoint, ttl=9, timeout=6).answer_to("enqueue", name="queue", task="t", value="v")
         self.assertEqual(answer.get("kind"), "unknown", answer)
+
+    def test_an_error_page_is_final_if_no_endpoint_has_ever_worked(self):
+        driver = self.driver(endpoints=self.proxy_that_forbids(lambda _: True).endpoint)
+        for command in "elect", "work", "watch":
+            self.assertEqual(driver.answer_to(command)["reason"], "HTTP_403")
+
+    def test_candidates_and_workers_ask_again_after_an_error_page(self):
+        routes = {b"/v1/election/campaign", b"/v1/pool/serve", b"/v1/queue/consume"}
+
+        def is_first_use(data):
+            used = {route for route in list(routes) if data.startswith(b"POST " + route)}
+            routes.difference_update(used)
+            return used
+
+        driver = self.driver(endpoints=self.proxy_that_forbids(is_first_use).endpoint)
+        self.ask("pool/create", name="pool")
+        self.put("pool/1")
+        self.put("queue/task", "hold")
+        driver.do("elect", name="election")
+        driver.do("serve", name="pool", worker="w")
+        driver.do("work", name="queue")
+        wait_until("it holds everything", lambda: driver.holding() == {"election", "pool/1", "queue/task"})
+        self.assertFalse(routes)
+        driver.unlock()

@@ -13,6 +13,7 @@ from histories import Choice, Histories
 from keys import Keys, Watches
 from limits import Limits
 from links import Links, LongLinks
+from obstacles import Obstacles
 from operators import Operators, Upgrade
 from outages import Outages
 from prefetch import Prefetch
@@ -29,8 +30,8 @@ from tls import Tls
 from harness import SKIPPED, suite
 
 __all__ = ["Addresses", "Causes", "Choice", "CutOffServer", "Faults", "Histories", "Judge", "Keys", "Limits", "Links", "LongLinks", "Names",
-           "Operators", "Outages", "Path", "Prefetch", "Primitives", "Proxies", "Refusals", "Schedules", "Settings", "Sickness", "Streams",
-           "Tls", "Upgrade", "Watches"]
+           "Obstacles", "Operators", "Outages", "Path", "Prefetch", "Primitives", "Proxies", "Refusals", "Schedules", "Settings", "Sickness",
+           "Streams", "Tls", "Upgrade", "Watches"]
 
 
 def main():

@@ -82,7 +82,7 @@ func (c *Client) campaign(ctx, parent context.Context, name string, options Elec
 		if err == nil {
 			return term, nil
 		}
-		if isPermanent(err) || ctx.Err() != nil || c.closing.Err() != nil {
+		if c.isPermanent(err) || ctx.Err() != nil || c.closing.Err() != nil {
 			c.activities.Done()
 			return nil, notAcquired(name, err)
 		}
@@ -100,6 +100,7 @@ func (c *Client) Leader(ctx context.Context, name string) (*Leader, error) {
 }
 
 type leadership struct {
+	Name         string // tells a vacancy from a heartbeat
 	Token, Lease wire.Int
 	Value        []byte
 }

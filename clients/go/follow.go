@@ -3,10 +3,14 @@ package conclave
 import (
 	"context"
 	"errors"
+	"reflect"
 	"time"
 
 	"conclave.example/conclave/internal/transport"
 )
+
+// Proxies close a connection that is idle for long.
+const heartbeatMax = 10 * time.Second
 
 // errReaderLeft ends a feed whose application has left its loop.
 var errReaderLeft = errors.New("the reader has left")
@@ -36,7 +40,7 @@ type jsonSource[Message any] struct {
 }
 
 func listen[Message any](ctx context.Context, cluster *transport.Cluster, server *transport.Server, call transport.Call) (source[Message], error) {
-	call.Timeout = cluster.Timeout
+	call.Timeout, call.Heartbeat = cluster.Timeout, min(cluster.Timeout/3, heartbeatMax)
 	askedAt := time.Now()
 	stream, err := cluster.OpenStream(ctx, server, call)
 	s := jsonSource[Message]{stream, call.Timeout}
@@ -79,10 +83,10 @@ func follow[Message any](ctx context.Context, c *Client, f feed[Message]) error 
 		case refusal != nil && refusal.Reason == "PLACE_UNKNOWN" && f.startOver():
 			within = transport.WithinOneHistory(ctx)
 			transport.Sleep(ctx, failover.OnFailure(server, err))
-		case refusal != nil && !refusal.IsServerTrouble():
+		case refusal != nil && !refusal.IsServerTrouble() && !c.cluster.WaitsOut(refusal.Reason):
 			return newError(ErrRejected, refusal.Reason, "%v", err)
 		case err == errQuiet && hasBegun:
-			// A quiet stream looks like a dead connection. Resuming at the next server is cheap, and right in both cases.
+			// The connection is dead, or the server is too old for heartbeats. Resuming elsewhere is cheap, and right in both cases.
 			failover.Advance()
 		default:
 			transport.Sleep(ctx, failover.OnFailure(server, err))
@@ -111,8 +115,10 @@ func read[Message any](ctx context.Context, server *transport.Server, f feed[Mes
 		if err := source.Next(&message); err != nil {
 			return err
 		}
-		if err := f.onMessage(message); err != nil {
-			return err
+		if isHeartbeat := reflect.ValueOf(&message).Elem().IsZero(); !isHeartbeat {
+			if err := f.onMessage(message); err != nil {
+				return err
+			}
 		}
 		onAnswer()
 	}

@@ -70,8 +70,6 @@ type contest struct {
 	turn     *turn
 	ridesOut bool
 	parent   context.Context // of the grant's context
-	// lastTry follows a wait that has timed out before any server looked at the lock.
-	lastTry *core.Claim
 }
 
 // win leaves no claim behind if it fails. Otherwise the Held takes over the caller's activity.
@@ -86,12 +84,8 @@ func (c *Client) win(ctx context.Context, contest contest) (held *Held, err erro
 				return nil
 			}
 			s.withdraw(claim)
-			if try := contest.lastTry; try != nil && !claim.WasQueued && contest.Deadline <= clock.Now() && clock.Now() < try.Deadline {
-				contest.Claim, contest.lastTry = *try, nil
-				continue
-			}
 			// A claim that never had a place in the queue loses nothing by starting over with a new session.
-			if !s.hasEnded.Load() || claim.WasQueued || errors.Is(err, ErrRejected) || clock.Now() >= contest.Deadline {
+			if !s.hasEnded.Load() || claim.WasQueued || errors.Is(err, ErrRejected) || clock.Now() >= max(contest.Deadline, contest.AnswerBy) {
 				return err
 			}
 		}
@@ -108,7 +102,7 @@ func (s *session) awaitGrant(ctx context.Context, contest contest, claim *core.O
 	if err := s.errorOf(ended); err != nil {
 		return nil, err
 	}
-	confirming, cancel := untilInstant(ctx, contest.Deadline)
+	confirming, cancel := untilInstant(ctx, max(contest.Deadline, contest.AnswerBy))
 	defer cancel()
 	// A grant may have been on its way while this process was paused, so it counts only once the session is renewed.
 	isSettled := s.waitUntil(confirming, func() bool {

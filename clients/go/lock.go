@@ -11,9 +11,6 @@ import (
 	"conclave.example/conclave/internal/wire"
 )
 
-// However short a wait is, a server gets this long to say that the lock is free.
-const shortWaitPatience = 2 * time.Second
-
 // A LockOption changes how a lock is taken.
 type LockOption func(*lockOptions)
 
@@ -26,7 +23,7 @@ type lockOptions struct {
 
 // Wait limits the wait for the lock, but not the work under it. With zero the lock is tried once, and the reason of
 // the [ErrNotAcquired] is WOULD_BLOCK. A free lock is granted even if a server takes longer than the limit to answer,
-// up to two seconds.
+// up to the client's Timeout. To limit the whole call, use its context.
 func Wait(limit time.Duration) LockOption { return func(o *lockOptions) { o.wait = limit } }
 
 // Shared takes the lock together with any number of other shared holders. Nobody overtakes a waiter.
@@ -76,14 +73,11 @@ func (c *Client) lock(ctx, parent context.Context, name string, given []LockOpti
 	}
 	body := options.request(name)
 	claim := core.Claim{Kind: "acquire", Body: body, Name: core.Name{Name: name}, IsTry: body.Try, Deadline: clock.Never}
-	var lastTry *core.Claim
 	if body.Try {
 		claim.Deadline = clock.Now() + c.cluster.Timeout
 	} else if options.wait < clock.Never/2 {
 		claim.Deadline = clock.Now() + options.wait
-		once := *body
-		once.Try = true
-		lastTry = &core.Claim{Kind: claim.Kind, Body: &once, Name: claim.Name, IsTry: true, Deadline: clock.Now() + shortWaitPatience}
+		claim.AnswerBy = clock.Now() + c.cluster.Timeout
 	}
 
 	if err := c.begin(); err != nil {
@@ -93,10 +87,7 @@ func (c *Client) lock(ctx, parent context.Context, name string, given []LockOpti
 	turn := c.enterLine(name, body.AtOnce)
 	err := turn.wait(ctx, claim)
 	if err == nil {
-		held, err = c.win(ctx, contest{Claim: claim, turn: turn, ridesOut: options.ridesOut, parent: parent, lastTry: lastTry})
-	}
-	if !body.Try && err != nil && Reason(err) == "WOULD_BLOCK" {
-		err = newError(ErrNotApplied, "TIMED_OUT", "the wait has timed out")
+		held, err = c.win(ctx, contest{Claim: claim, turn: turn, ridesOut: options.ridesOut, parent: parent})
 	}
 	if err != nil {
 		turn.end()

@@ -78,7 +78,7 @@ func (c *Client) Every(ctx context.Context, period time.Duration, queue, name st
 		record := c.recordOf(queue+"/.every/"+name, period)
 		err := record.enqueueOnce(running, queue, name, value)
 		// A record from the future passes or is deleted, and space is freed.
-		if reason := Reason(err); isPermanent(err) && reason != "FUTURE_RECORD" && reason != "NO_SPACE" && reason != "CLIENT_CLOSED" {
+		if reason := Reason(err); c.isPermanent(err) && reason != "FUTURE_RECORD" && reason != "NO_SPACE" && reason != "CLIENT_CLOSED" {
 			return err
 		} else if err != nil {
 			retries.pause(running, err)
@@ -157,7 +157,7 @@ func (r periodRecord) txn() Txn {
 func (r periodRecord) writeSuccess(ctx context.Context, held *Held) error {
 	for {
 		_, err := held.Txn(ctx, r.txn())
-		if !errors.Is(err, ErrNotApplied) && !errors.Is(err, ErrUnknown) || held.Remaining() == 0 {
+		if !errors.Is(err, ErrNotApplied) && !errors.Is(err, ErrUnknown) && !r.client.cluster.WaitsOut(Reason(err)) || held.Remaining() == 0 {
 			return r.explain(err)
 		}
 		time.Sleep(core.RetryDelay)

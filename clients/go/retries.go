@@ -29,8 +29,8 @@ func onceSupported(ctx context.Context, attempt func() error) error {
 }
 
 // isPermanent reports whether a long-running activity must end after the error.
-func isPermanent(err error) bool {
-	return errors.Is(err, ErrRejected) && !reasons.IsPassing(Reason(err))
+func (c *Client) isPermanent(err error) bool {
+	return errors.Is(err, ErrRejected) && !reasons.IsPassing(Reason(err)) && !c.cluster.WaitsOut(Reason(err))
 }
 
 // retries reports each new cause of an activity's trouble once.

@@ -75,6 +75,14 @@ func (s *session) exchangeOf(request core.Request) *exchange {
 func (s *session) operateInJSON(request core.Request) {
 	e := s.exchangeOf(request)
 	e.ctx, s.inJSON[request.Sequence] = context.WithCancel(e.ctx)
+	if request.MayWait {
+		// Nothing tells whether the connection of this call is still alive, so the call is made anew from time to time.
+		s.cluster.Go(func() {
+			if transport.Sleep(e.ctx, 3*s.cluster.AttemptTimeout()) {
+				e.apply(func(s *session) { s.core.Repeat(request.Sequence) })
+			}
+		})
+	}
 	e.operate()
 }
 
@@ -136,7 +144,7 @@ func (e *exchange) fail(err error) {
 func (e *exchange) mustMoveAfter(refusal *transport.Refusal) bool {
 	session := e.session.core
 	switch {
-	case refusal == nil:
+	case refusal == nil, e.Sequence == 0 && e.session.cluster.WaitsOut(refusal.Reason):
 		return true
 	case e.Kind != "keep_alive":
 		session.OnError(clock.Now(), e.Sequence, refusal.Reason, refusal.Message)

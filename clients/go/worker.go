@@ -107,7 +107,7 @@ func (w *worker) run(ctx context.Context, capacity int) error {
 
 func (w *worker) stayRegistered() (*shift, error) {
 	for current := w.newShift(); ; {
-		if err := w.register(w.accepting, current.session); isPermanent(err) {
+		if err := w.register(w.accepting, current.session); w.client.isPermanent(err) {
 			return current, err
 		} else if err != nil {
 			w.retries.pause(w.accepting, err)

@@ -46,6 +46,8 @@ type Claim struct {
 	Body     any
 	Name     Name
 	Deadline clock.Instant
+	// Until the claim is known to wait for another one, it lasts at least this long.
+	AnswerBy clock.Instant
 	IsTry    bool
 	MayWait  bool // The server may keep the request unanswered until the name is free.
 }
@@ -83,6 +85,7 @@ type Operation struct {
 	revision     int64
 	early        []wire.SessionResponse // notifications that have overtaken the answer
 	deadline     clock.Instant
+	waitUntil    clock.Instant // the deadline once it waits for another claim
 	cancelledAs  Outcome
 	cancelReason string
 }

@@ -82,6 +82,9 @@ func (o *Operations) Claim(claim Claim) *Operation {
 	case !o.hasEnded:
 		op.isClaim, op.name, op.MayWait = true, claim.Name, claim.MayWait
 		o.claims[claim.Name] = append(others, op)
+		if op.waitUntil = claim.Deadline; !isTaken {
+			claim.Deadline = max(claim.Deadline, claim.AnswerBy)
+		}
 		o.setDeadline(op, claim.Deadline)
 	}
 	return op
@@ -218,6 +221,13 @@ func (o *Operations) isWindowFull() bool {
 		}
 	}
 	return false
+}
+
+// Repeat sends an unanswered operation again under its number. The earlier attempt stays in doubt.
+func (o *Operations) Repeat(sequence uint64) {
+	if op := o.findUnanswered(sequence); op != nil {
+		op.Stage = Ready
+	}
 }
 
 func (o *Operations) onDetached() {

@@ -45,6 +45,9 @@ func (o *Operations) OnAnswer(sequence uint64, answer wire.Answer) {
 		o.grant(op, state.Token)
 	} else {
 		op.Stage, op.WasQueued = Queued, true
+		if op.waitUntil < op.deadline {
+			o.setDeadline(op, op.waitUntil)
+		}
 		// A candidate's token can change while it waits.
 		if op.Kind == "acquire" {
 			op.Token = int64(state.Token)

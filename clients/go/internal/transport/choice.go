@@ -166,6 +166,7 @@ func (c *Cluster) choose(answers map[string]identity) error {
 	}
 	if len(live) == 1 {
 		choice.chosen, choice.isMade = live[0].name, true
+		c.hasWorked.Store(true)
 	}
 	for _, endpoint := range c.Endpoints {
 		choice.voterIDs[endpoint] = cmp.Or(answers[endpoint].VoterID, choice.voterIDs[endpoint])

@@ -44,6 +44,7 @@ type Cluster struct {
 	outage    outage
 
 	identities  identities
+	hasWorked   atomic.Bool
 	singlyUntil atomic.Pointer[time.Time]
 
 	background context.Context
@@ -137,12 +138,14 @@ type Call struct {
 	GoesAlone bool
 	// It releases or finishes something, which no limit holds up.
 	GivesBack bool
+	// A watch asks for an empty message this often.
+	Heartbeat time.Duration
 
 	cluster ClusterName // replaces the chosen one
 }
 
 func (c Call) request(token, cluster string) request {
-	return request{c.Path, c.Body, headers{token, cmp.Or(c.cluster.String(), cluster), !c.WaitsForLeader}}
+	return request{c.Path, c.Body, headers{token, cmp.Or(c.cluster.String(), cluster), !c.WaitsForLeader, c.Heartbeat}}
 }
 
 // Start is like Post, but returns at once, and usually needs no goroutine. Another goroutine calls done, which must not wait.

@@ -52,6 +52,7 @@ type request struct {
 type headers struct {
 	token, cluster string
 	requiresLeader bool // A server without a leader refuses at once.
+	heartbeat      time.Duration
 }
 
 func (c *connection) close() { c.socket.Close() }
@@ -120,6 +121,9 @@ func (c *connection) send(r request) (*http.Response, error) {
 	header("\r\nConclave-Cluster: ", r.cluster)
 	if r.requiresLeader {
 		header("\r\nGrpc-Metadata-Hasleader: ", "true")
+	}
+	if r.heartbeat > 0 {
+		header("\r\nGrpc-Metadata-Conclave-Heartbeat-Ms: ", strconv.FormatInt(r.heartbeat.Milliseconds(), 10))
 	}
 	header("\r\nContent-Type: application/json\r\nContent-Length: ", strconv.Itoa(len(r.body)))
 	text = append(append(text, "\r\n\r\n"...), r.body...)

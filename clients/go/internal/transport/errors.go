@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -22,6 +23,15 @@ func (r *Refusal) Error() string { return r.Message }
 
 // IsServerTrouble reports whether another server may be able to handle the request.
 func (r *Refusal) IsServerTrouble() bool { return reasons.IsServerTrouble(r.Reason) }
+
+// WaitsOut reports whether the reason is that of a proxy's error page that may pass. Until an endpoint has worked, it
+// points to a wrong setting.
+func (c *Cluster) WaitsOut(reason string) bool {
+	// A page has no code, or none of gRPC's. A request that is too large for the proxy will always be.
+	kind, number, _ := strings.Cut(reason, "_")
+	code, _ := strconv.Atoi(number)
+	return c.hasWorked.Load() && (kind == "HTTP" && code != 413 || kind == "GRPC" && (code < 1 || code > 16))
+}
 
 // AnswerTooLarge is the reason for a request that was applied.
 const AnswerTooLarge = "APPLIED_BUT_ANSWER_TOO_LARGE"

@@ -42,7 +42,7 @@ func (c *Cluster) OpenDuplex(ctx context.Context, server *Server, opening Openin
 	for evidence := 0; ; {
 		begunAt := time.Now()
 		err := c.Post(ctx, server, opening.Probe, &struct{}{})
-		if refusal := AsRefusal(err); err != nil && (refusal == nil || evidence > 0 && refusal.IsServerTrouble()) {
+		if refusal := AsRefusal(err); err != nil && (refusal == nil || evidence > 0 && (refusal.IsServerTrouble() || c.WaitsOut(refusal.Reason))) {
 			return nil, err
 		}
 		if evidence >= limits.StreamCuts {

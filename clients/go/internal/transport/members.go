@@ -45,6 +45,7 @@ type search struct {
 }
 
 func (c *Cluster) onAnswer(server *Server) {
+	c.hasWorked.Store(true)
 	if c.LearnsAddresses {
 		c.members.lastHeard.Store(server)
 		c.members.started.Do(func() { c.Go(c.keepLearning) })

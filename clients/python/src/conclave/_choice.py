@@ -48,6 +48,7 @@ class ClusterChoice:
         self._chosen = options.cluster
         # A single endpoint leaves nothing to choose.
         self._is_made = len(options.endpoints) == 1
+        self.has_found_cluster = False
         self._survey: asyncio.Task[str] | None = None
         self._surveyed_at = -math.inf
         self._skipped: dict[Endpoint, str] = {}
@@ -123,6 +124,7 @@ class ClusterChoice:
         older = {endpoint for endpoint, answer in answers.items() if answer is None}
         self._is_made = self._is_made or bool(older or live)
         if live:
+            self.has_found_cluster = True
             self._chosen = live[0].name
             self._voter_ids |= {endpoint: answer["voter_id"] for endpoint, answer in live[0].answers.items() if answer.get("voter_id")}
             if with_quorum := {endpoint for endpoint, answer in live[0].answers.items() if answer.get("has_leader")}:

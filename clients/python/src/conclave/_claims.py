@@ -87,13 +87,13 @@ class Claim:
             session.wake()
         return released
 
-    async def _wait_for_grant(self, deadline: float, session_number: int = 0) -> Grant:
+    async def _wait_for_grant(self, deadline: float, session_number: int = 0, wait_until: float = math.inf) -> Grant:
         self._engine.add(self)
         started_at = now()
         while True:
             self._withdraw()
             session = self._engine.session(session_number)
-            operation = session.operations.claim(self._kind, self._body, (self._name, ""), deadline)
+            operation = session.operations.claim(self._kind, self._body, (self._name, ""), deadline, wait_until)
             self._attempt = (session, operation)
             ended = await session.start(operation)
             if ended.outcome == "done" and (not session.may_work() or operation.stage is not Stage.HELD):
@@ -138,6 +138,8 @@ class LockClaim(Claim):
         super().__init__(engine, "acquire", name, {field: value for field, value in fields.items() if value}, ride_out)
         self._caller = caller
         self._deadline = math.inf if wait is None else now() + (wait or engine.options.timeout)
+        # However short the wait is, the cluster has as long as for a try to say that the lock is free.
+        self._answer_by = max(self._deadline, now() + engine.options.timeout)
         self._turn: Turn | None = None
         self._may_claim = asyncio.Event()
 
@@ -159,7 +161,7 @@ class LockClaim(Claim):
         if self._deadline == math.inf and any(holder and holder.caller is self._caller for holder in holders):
             raise Rejected("ALREADY_HELD", f"the caller already holds {self._name!r} and would wait for ever: locks are not re-entrant")
         try:
-            grant = await self._wait_for_grant(self._deadline, await self._wait_for_turn())
+            grant = await self._wait_for_grant(self._answer_by, await self._wait_for_turn(), self._deadline)
         except Error as error:
             kind = Rejected if isinstance(error, Rejected) and error.reason != "WOULD_BLOCK" else NotAcquired
             raise kind(error.reason, f"cannot acquire {self._name!r}: {error.message}") from None
@@ -222,7 +224,7 @@ class Candidacy(Claim):
             except Error as error:
                 if self._engine.is_closed:
                     return None
-                await retries.pause_or_raise(error)
+                await retries.pause_or_raise(error, self._engine.cluster)
 
     @contextlib.contextmanager
     def suppress_own_loss(self) -> Iterator[None]:

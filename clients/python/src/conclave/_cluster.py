@@ -3,6 +3,7 @@ import asyncio
 import contextlib
 import functools
 import math
+import re
 from collections.abc import AsyncGenerator, Awaitable, Callable
 
 from . import _limits, _reasons
@@ -29,6 +30,8 @@ WRONG_PASSWORD_DELAY = 30.0
 TXN_PATH = "/v3/kv/txn"
 
 _ANSWER_TOO_LARGE = "APPLIED_BUT_ANSWER_TOO_LARGE"
+# A proxy's page has no code, or none of gRPC's. A request that is too large for it will always be.
+_ERROR_PAGE = re.compile(r"HTTP_(?!413$)|GRPC_(?!([1-9]|1[0-6])$)")
 _WATCH_REFUSALS = {"PermissionDenied": "PERMISSION_DENIED", "Unauthenticated": "UNAUTHENTICATED", "ResourceExhausted": "OVERLOADED"}
 # These came with feature level 6 or later. A server that lacks one keeps the cluster below its level, so no other would help.
 _NEWER_PATHS = ("/v1/pool/update", "/v1/pool/retry", "/v1/pool/tune",
@@ -50,6 +53,7 @@ class Cluster:
         self._batching = Batching()
         self._history_check = HistoryCheck(options.timeout / 3)
         self._failover = self.new_failover()
+        self._has_worked = False
         self._trusted_until = 0.0
         # How long the current server has left calls unanswered that their callers then gave up, and up to when that is counted.
         self._silence = 0.0
@@ -62,6 +66,11 @@ class Cluster:
 
     def new_failover(self) -> Failover:
         return Failover(self.options, self._members, self._outage, self._server_at)
+
+    def waits_out(self, error: Exception) -> bool:
+        """Returns whether this is a proxy's error page that may pass. Until an endpoint has worked, it points to a wrong setting."""
+        has_worked = self._has_worked or self._choice.has_found_cluster
+        return has_worked and isinstance(error, Rejected) and bool(_ERROR_PAGE.match(error.reason))
 
     def _server_at(self, pool: ConnectionPool) -> Server:
         return Server(pool, Judge(functools.partial(self._refusal, pool),
@@ -149,11 +158,13 @@ class Cluster:
 
     async def stream(self, server: Server, path: str, *requests: Message, on_token: Callable[[str], None] = lambda _: None,
                      requires_leader: bool = False, history: History | None = None,
-                     on_bytes: Callable[[], None] | None = None) -> AsyncGenerator[Message, None]:
+                     on_bytes: Callable[[], None] | None = None, heartbeat: float = 0) -> AsyncGenerator[Message, None]:
         """Yields the messages of a stream from one server. It always ends by raising Rejected or NoAnswer."""
         token = await self._current_token(server)
         on_token(token)
         headers = header_lines(token, await self._cluster_for(server, history), requires_leader)
+        if heartbeat:
+            headers += f"Grpc-Metadata-Conclave-Heartbeat-Ms: {math.ceil(heartbeat * 1000)}\r\n"
         connection = await server.pool.take()
         connection.report_bytes_to(on_bytes)
         try:
@@ -246,6 +257,7 @@ class Cluster:
             del self._logins[endpoint]
 
     def _on_answer(self, server: Server, history: History | None) -> None:
+        self._has_worked = True
         self._members.on_answer(server.pool)
         if history:
             history.has_begun = True

@@ -171,8 +171,8 @@ class Retries:
             log.warning("Conclave: cannot %s: %s; trying again", self._activity, error)
         await asyncio.sleep(RESTART_DELAY)
 
-    async def pause_or_raise(self, error: Error) -> None:
-        if isinstance(error, Rejected) and error.reason not in _reasons.PASSING:
+    async def pause_or_raise(self, error: Error, cluster: Cluster) -> None:
+        if isinstance(error, Rejected) and error.reason not in _reasons.PASSING and not cluster.waits_out(error):
             raise error
         await self.pause(error)
 

@@ -20,6 +20,8 @@ T = TypeVar("T")
 # A feed stops reading its stream when about this many bytes wait for the application.
 FEED_BYTES_MAX = 1 << 20
 _BYTES_PER_ENTRY = 200
+# Proxies close a connection that is idle for long.
+HEARTBEAT_MAX = 10.0
 
 
 class Follower(abc.ABC):
@@ -49,7 +51,7 @@ class Follower(abc.ABC):
 
     def _listen(self, server: Server, path: str, *requests: Message, requires_leader: bool = False) -> AsyncGenerator[Message, None]:
         return self._engine.cluster.stream(server, path, *requests, requires_leader=requires_leader, history=self._history,
-                                           on_bytes=self._on_bytes)
+                                           on_bytes=self._on_bytes, heartbeat=min(self._engine.options.timeout / 3, HEARTBEAT_MAX))
 
     def _on_bytes(self) -> None:
         if self._silence and self._silence.when() is not None and not self._silence.expired():
@@ -96,7 +98,7 @@ class Follower(abc.ABC):
             except (NoAnswer, TimeoutError, Rejected) as error:
                 if isinstance(error, Rejected) and error.reason == "PLACE_UNKNOWN" and self._start_over():
                     self._history = History()
-                elif isinstance(error, Rejected) and error.reason not in _reasons.SERVER_TROUBLE:
+                elif isinstance(error, Rejected) and error.reason not in _reasons.SERVER_TROUBLE and not self._engine.cluster.waits_out(error):
                     raise
                 await asyncio.sleep(self._failover.on_failure(server, error))
 
@@ -110,6 +112,8 @@ class Follower(abc.ABC):
                 async for message in messages:
                     is_answer_due = False
                     self._failover.on_success()
+                    if not message:
+                        continue  # This is a heartbeat.
                     self._on_message(message)
                     self._changed.set()
                     silence.reschedule(None)
@@ -118,7 +122,7 @@ class Follower(abc.ABC):
         except TimeoutError:
             if is_answer_due:
                 raise
-            # A quiet stream looks like a dead connection. Resuming on a new one is cheap, and right in both cases.
+            # The connection is dead, or the server is too old for heartbeats. Resuming elsewhere is cheap, and right in both cases.
             self._failover.start_afresh()
 
 

@@ -67,6 +67,7 @@ class Operation:
     was_queued: bool = False
     early_notifications: list[Message] = field(default_factory=list)
     deadline: float = math.inf
+    wait_until: float = math.inf
     cancelled_as: tuple[Outcome, str] | None = None
 
 
@@ -144,19 +145,20 @@ class Operations:
             self._line_up(operation)
         return operation
 
-    def claim(self, kind: str, body: Message, name: ClaimName, deadline: float = math.inf) -> Operation:
-        """Starts an acquire, campaign, join or serve."""
+    def claim(self, kind: str, body: Message, name: ClaimName, deadline: float = math.inf, wait_until: float = math.inf) -> Operation:
+        """Starts an acquire, campaign, join or serve. `wait_until` counts only once the claim is known to wait for another one."""
         others = self._claims.get(name)
         operation = Operation(kind, body, Stage.BLOCKED) if others else self.submit(kind, body)
         # A claim that is only waiting for its release or cancel to be answered says nothing about whether the lock is free.
-        if others and body.get("try") and others[-1].stage is not Stage.WITHDRAWING:
+        is_taken = others and others[-1].stage is not Stage.WITHDRAWING
+        if is_taken and body.get("try"):
             self._finish(operation, "rejected", "WOULD_BLOCK", "this client already holds or waits for the lock")
-        elif others and name[1] and others[-1].stage is not Stage.WITHDRAWING:
+        elif is_taken and name[1]:
             self._finish(operation, "rejected", "ALREADY_MEMBER", "this client has already joined under that name")
         elif not self._has_ended:
-            operation.name = name
+            operation.name, operation.wait_until = name, wait_until
             self._claims.setdefault(name, deque()).append(operation)
-            self._set_deadline(operation, deadline)
+            self._set_deadline(operation, min(deadline, wait_until) if is_taken else deadline)
         return operation
 
     def claim_on(self, name: ClaimName) -> Operation | None:
@@ -234,6 +236,11 @@ class Operations:
         oldest = next((sequence for sequence, each in self._unanswered.items() if not waits_for_name(each.body)), math.inf)
         return oldest + SEQUENCE_WINDOW <= self._last_sequence + 1
 
+    def repeat(self, sequence: int) -> None:
+        """Sends an unanswered operation again under its number. The earlier attempt stays in doubt."""
+        if operation := self._unanswered.get(sequence):
+            operation.stage = Stage.READY
+
     def on_detached(self) -> None:
         for operation in self._unanswered.values():
             operation.stage = Stage.READY
@@ -272,6 +279,8 @@ class Operations:
             self._grant(operation, int_field(state, "token"))
         else:
             operation.stage, operation.was_queued = Stage.QUEUED, True
+            if operation.wait_until < operation.deadline:
+                self._set_deadline(operation, operation.wait_until)
             # A candidate's token can change while it waits.
             operation.token = int_field(state, "token") if operation.kind == "acquire" else 0
         for notification in operation.early_notifications:

@@ -76,8 +76,8 @@ class PeriodRecord:
         while True:
             try:
                 return await self.write(lock)
-            except (NotApplied, Unknown):
-                if lock.loss():
+            except Error as error:
+                if lock.loss() or not (isinstance(error, NotApplied | Unknown) or self._engine.cluster.waits_out(error)):
                     raise
             await asyncio.sleep(RETRY_DELAY)
 
@@ -132,7 +132,8 @@ class Schedule:
                 await self._enqueue_once(record)
             except Error as error:
                 # A record from the future passes or is deleted, and space is freed.
-                await (retries.pause if error.reason in ("FUTURE_RECORD", "NO_SPACE") else retries.pause_or_raise)(error)
+                passes = error.reason in ("FUTURE_RECORD", "NO_SPACE")
+                await (retries.pause(error) if passes else retries.pause_or_raise(error, self._engine.cluster))
                 continue
             retries.on_success()
             while record.start <= (moment := wall_clock_ms()) < record.end:

@@ -286,12 +286,23 @@ class Session:
             elif request.kind == "close":
                 await self._post("close", self._identity(0))
                 self.core.on_closed()
+            elif waits_for_name(request.body):
+                await self._wait_for_name(request)
             else:
-                self._on_answer(request, await self._post(request.kind, self._body_of(request), may_wait=waits_for_name(request.body)))
+                self._on_answer(request, await self._post(request.kind, self._body_of(request)))
         except Exception as error:
             self._on_error(request, error)
         self._dispatch_events()
         self._advance_soon()
+
+    async def _wait_for_name(self, request: Request) -> None:
+        """Nothing tells whether the connection of this call is still alive, so the call is made anew from time to time."""
+        try:
+            async with asyncio.timeout(3 * self._cluster.options.attempt_timeout):
+                self._on_answer(request, await self._post(request.kind, self._body_of(request), may_wait=True))
+        except TimeoutError:
+            self.operations.repeat(request.sequence)
+            self._advance()
 
     def _on_error(self, request: Request, error: Exception) -> None:
         if isinstance(error, Rejected):
@@ -305,7 +316,9 @@ class Session:
         self._fail_over(error)
 
     def _on_refusal(self, request: Request, error: Rejected) -> None:
-        if request.kind != "keep_alive":
+        if not request.sequence and self._cluster.waits_out(error):
+            self._fail_over(error)
+        elif request.kind != "keep_alive":
             self.core.on_error(now(), request.sequence, error.reason, error.message)
             if self.core.needs_server and not self.core.is_attached:
                 self._fail_over(error)

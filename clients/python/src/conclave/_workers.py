@@ -168,7 +168,7 @@ class Worker(abc.ABC):
             try:
                 await self._register(self._session)
             except Error as error:
-                await self._retries.pause_or_raise(error)
+                await self._retries.pause_or_raise(error, self._engine.cluster)
 
     def _on_items(self, assignments: Assignments, session: Session, update: ItemsUpdated) -> None:
         changes = assignments.apply(update)
