@@ -35,12 +35,12 @@ final class Candidacy extends Claim {
     Retries retries = new Retries("campaign in '" + name + "'");
     while (true) {
       try {
-        return claiming(Clock.NEVER, 0).await();
+        return claiming(Clock.NEVER, Clock.NEVER, 0).await();
       } catch (ConclaveException error) {
         if (engine.isClosed()) {
           return null;
         }
-        retries.reportOrThrow(error);
+        retries.reportOrThrow(error, engine.cluster);
         Threads.sleep(Retries.DELAY);
       }
     }

@@ -108,19 +108,21 @@ class Claim implements Engine.Activity {
     return released;
   }
 
-  Steps<Grant> claiming(double deadline, int sessionNumber) {
-    return new Claiming(deadline, sessionNumber);
+  Steps<Grant> claiming(double deadline, double waitUntil, int sessionNumber) {
+    return new Claiming(deadline, waitUntil, sessionNumber);
   }
 
   private final class Claiming implements Steps<Grant> {
     private final double deadline;
+    private final double waitUntil;
     private final int sessionNumber;
     private final double startedAt = now();
     private double retryAt = startedAt;
     private Attempt current;
 
-    Claiming(double deadline, int sessionNumber) {
+    Claiming(double deadline, double waitUntil, int sessionNumber) {
       this.deadline = deadline;
+      this.waitUntil = waitUntil;
       this.sessionNumber = sessionNumber;
     }
 
@@ -128,7 +130,7 @@ class Claim implements Engine.Activity {
     public Grant step(Waker waker) {
       while (current != null || waker.hasCome(retryAt)) {
         if (current == null) {
-          current = engine.monitor.get(() -> begin(deadline, sessionNumber));
+          current = engine.monitor.get(() -> begin(deadline, waitUntil, sessionNumber));
           current.result().thenRun(waker);
         }
         if (!current.result().isDone()) {
@@ -170,12 +172,12 @@ class Claim implements Engine.Activity {
     }
   }
 
-  private Attempt begin(double deadline, int sessionNumber) {
+  private Attempt begin(double deadline, double waitUntil, int sessionNumber) {
     engine.add(this);
     withdraw();
     Session session = engine.session(sessionNumber);
     attempt = session.wholly(() -> {
-      Operation operation = session.operations.claim(kind, body, new Operation.ClaimName(name, ""), deadline);
+      Operation operation = session.operations.claim(kind, body, new Operation.ClaimName(name, ""), deadline, waitUntil);
       return new Attempt(session, operation, session.start(operation));
     });
     return attempt;

@@ -41,6 +41,7 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
   private Failover.Target target;
   private History history = new History();
   private Source attempt;
+  private boolean isListening;
   private boolean wasCutShort;
   private double retryAt = Double.NEGATIVE_INFINITY;
 
@@ -79,10 +80,12 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
   }
 
   private void post(Post post) {
+    isListening = post.kind() == Post.Kind.WATCH;
     attempt = engine.cluster.post(target.endpoint(), post.within(history), waker);
   }
 
   final void watch(Message create) {
+    isListening = true;
     attempt = engine.cluster.watch(target.endpoint(), history, create, waker);
   }
 
@@ -200,12 +203,14 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
         begin();
       }
       Message message = attempt.poll();
-      if (message != null) {
+      if (message != null && isListening && message.fields().isEmpty()) {
+        onServed(); // This is a heartbeat.
+      } else if (message != null) {
         onMessage(message);
       }
       return message != null;
     } catch (NoAnswer | RejectedException error) {
-      if (error instanceof RejectedException refusal && !Refusals.isServerTrouble(refusal)) {
+      if (error instanceof RejectedException refusal && !Refusals.isServerTrouble(refusal) && !engine.cluster.waitsOut(refusal)) {
         if (!refusal.reason().equals("PLACE_UNKNOWN") || !startOver()) {
           throw refusal;
         }
@@ -214,7 +219,7 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
       if (error instanceof NoAnswer end && end.isBehind()) {
         leave(0);
       } else if (error instanceof NoAnswer silence && silence.wasQuiet()) {
-        // A quiet stream looks like a dead connection. Resuming at the next server is cheap, and right in both cases.
+        // The connection is dead, or the server is too old for heartbeats. Resuming elsewhere is cheap, and right in both cases.
         failover.onSuccess();
         failover.advance();
         leave(0);

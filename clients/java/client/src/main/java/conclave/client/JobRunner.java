@@ -208,7 +208,7 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
     try {
       register(session);
     } catch (ConclaveException error) {
-      retries.reportOrThrow(error);
+      retries.reportOrThrow(error, engine.cluster);
       session.changed.awaitUninterruptibly(() -> isDraining, now() + Retries.DELAY);
     }
   }

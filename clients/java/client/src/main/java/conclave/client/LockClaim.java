@@ -12,6 +12,7 @@ import java.util.concurrent.CancellationException;
 final class LockClaim extends Claim implements Steps<Held> {
   private final LockOptions options;
   private final double deadline;
+  private final double answerBy;
   private final boolean belongsToThread;
   private Turn turn;
   private Waker waiterForTurn;
@@ -22,6 +23,8 @@ final class LockClaim extends Claim implements Steps<Held> {
     this.options = options;
     this.belongsToThread = belongsToThread;
     deadline = now() + (options.isTry() ? engine.settings.timeout() : options.wait);
+    // However short the wait is, the cluster has as long as for a try to say that the lock is free.
+    answerBy = Math.max(deadline, now() + engine.settings.timeout());
   }
 
   @Override
@@ -78,7 +81,7 @@ final class LockClaim extends Claim implements Steps<Held> {
       if (own == null) {
         return null;
       }
-      claiming = claiming(deadline, own.session());
+      claiming = claiming(answerBy, deadline, own.session());
     }
     Grant grant = claiming.step(waker);
     if (grant == null) {

@@ -30,7 +30,7 @@ public final class LockOptions {
     return DEFAULTS;
   }
 
-  /** Limits the wait. Zero tries once. */
+  /** Limits the wait for other holders. Zero tries once. The cluster always has the client's timeout to say that the lock is free. */
   public LockOptions waitAtMost(Duration limit) {
     if (limit.isNegative()) {
       throw new IllegalArgumentException("the wait must not be negative: " + limit);

@@ -79,8 +79,8 @@ final class PeriodRecord {
       try {
         write(new Txn(engine).guard(lock));
         return;
-      } catch (NotAppliedException | UnknownOutcomeException error) {
-        if (lock.grant.loss() != null) {
+      } catch (NotAppliedException | UnknownOutcomeException | RejectedException error) {
+        if (lock.grant.loss() != null || (error instanceof RejectedException && !engine.cluster.waitsOut(error))) {
           throw error;
         }
       }

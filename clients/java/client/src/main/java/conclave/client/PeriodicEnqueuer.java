@@ -96,7 +96,7 @@ final class PeriodicEnqueuer implements Engine.Activity {
       if (error.reason().equals("FUTURE_RECORD") || error.reason().equals("NO_SPACE")) {
         retries.report(error);
       } else {
-        retries.reportOrThrow(error);
+        retries.reportOrThrow(error, engine.cluster);
       }
       Threads.sleep(Retries.DELAY);
       return;

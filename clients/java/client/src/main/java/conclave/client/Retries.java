@@ -3,6 +3,7 @@ package conclave.client;
 import static conclave.client.runtime.Threads.LOG;
 import static java.lang.System.Logger.Level.WARNING;
 
+import conclave.client.transport.Cluster;
 import conclave.client.wire.Reasons;
 
 /** Decides for a long-running activity whether it goes on after an error, and reports each new cause once. */
@@ -28,8 +29,8 @@ final class Retries {
     }
   }
 
-  void reportOrThrow(ConclaveException error) {
-    if (error instanceof RejectedException && !Reasons.PASSING.contains(error.reason())) {
+  void reportOrThrow(ConclaveException error, Cluster cluster) {
+    if (error instanceof RejectedException && !Reasons.PASSING.contains(error.reason()) && !cluster.waitsOut(error)) {
       throw error;
     }
     report(error);

@@ -8,6 +8,7 @@ import static java.lang.System.Logger.Level.ERROR;
 import conclave.client.core.Request;
 import conclave.client.core.SessionCore;
 import conclave.client.runtime.Clock;
+import conclave.client.runtime.Timer;
 import conclave.client.transport.Attempt;
 import conclave.client.transport.Duplex;
 import conclave.client.transport.Failover;
@@ -136,6 +137,7 @@ final class SessionLink {
     private Opening opening;
     private Source attempt;
     private int tries;
+    private Timer.Alarm repetition;
     /** A renewal may have to wait for news on the stream, and keeps its own answer until then. */
     private Hearing.Wait news;
     private Message renewal;
@@ -155,6 +157,9 @@ final class SessionLink {
         if (request.kind().equals("keep_alive")) {
           news = attachment.expectNews(onNews);
         }
+        if (request.waitsForName() && repetition == null) {
+          repetition = engine.threads.at(now() + 3 * engine.settings.attemptTimeout(), () -> engine.monitor.run(this::repeat));
+        }
         attempt = post();
       }
     }
@@ -166,6 +171,17 @@ final class SessionLink {
       }
       double own = !request.waitsForName() && askedAt > heardAt ? askedAt : Clock.NEVER;
       return attempt instanceof Attachment carrier ? Math.min(own, carrier.silentSince()) : own;
+    }
+
+    /** Nothing tells whether the connection of a wait for a name is still alive, so the call is made anew from time to time. */
+    private void repeat() {
+      if (calls.contains(this)) {
+        change.accept(() -> {
+          core.operations().repeat(request.sequence());
+          calls.remove(this);
+          cancel();
+        });
+      }
     }
 
     private void attach(Duplex stream) {
@@ -187,6 +203,9 @@ final class SessionLink {
     }
 
     void cancel() {
+      if (repetition != null) {
+        repetition.cancel();
+      }
       if (opening != null) {
         opening.cancel();
       }
@@ -294,7 +313,9 @@ final class SessionLink {
     }
 
     private void onRefusal(RejectedException refusal) {
-      if (!request.kind().equals("keep_alive")) {
+      if (request.sequence() == 0 && engine.cluster.waitsOut(refusal)) {
+        failOver(refusal);
+      } else if (!request.kind().equals("keep_alive")) {
         core.onError(now(), request.sequence(), refusal.reason(), refusal.detail());
         if (core.needsServer() && !core.isAttached()) {
           failOver(refusal);

@@ -52,6 +52,7 @@ public final class Operation {
   boolean wasQueued;
   final List<Message> earlyNotifications = new ArrayList<>();
   Operations.Deadline deadline;
+  double waitUntil;
   Outcome cancelledAs;
   String cancelReason = "";
 

@@ -102,18 +102,25 @@ public final class Operations {
 
   /** Starts an acquire, campaign, join or serve. */
   public Operation claim(String kind, Message body, ClaimName name, double deadline) {
+    return claim(kind, body, name, deadline, deadline);
+  }
+
+  /** The deadline is brought forward to `waitUntil` once the claim is known to wait for another one. */
+  public Operation claim(String kind, Message body, ClaimName name, double deadline, double waitUntil) {
     Deque<Operation> others = claims.get(name);
     Operation operation = others == null ? submit(kind, body) : new Operation(kind, body);
     // A claim that is only waiting for its release or cancel to be answered says nothing about whether the lock is free.
-    if (others != null && body.flag("try") && others.getLast().stage != Stage.WITHDRAWING) {
+    boolean isTaken = others != null && others.getLast().stage != Stage.WITHDRAWING;
+    if (isTaken && body.flag("try")) {
       finish(operation, Outcome.REJECTED, "WOULD_BLOCK", "this client already holds or waits for the lock");
-    } else if (others != null && !name.member().isEmpty() && others.getLast().stage != Stage.WITHDRAWING) {
+    } else if (isTaken && !name.member().isEmpty()) {
       finish(operation, Outcome.REJECTED, "ALREADY_MEMBER", "this client has already joined under that name");
     } else if (!hasEnded) {
       operation.name = name;
       operation.stage = others == null ? Stage.READY : Stage.BLOCKED;
       claims.computeIfAbsent(name, absent -> new ArrayDeque<>()).add(operation);
-      setDeadline(operation, deadline);
+      operation.waitUntil = waitUntil;
+      setDeadline(operation, isTaken ? waitUntil : deadline);
     }
     return operation;
   }
@@ -249,6 +256,14 @@ public final class Operations {
     return false;
   }
 
+  /** Sends an unanswered operation again under its number. The earlier attempt stays in doubt. */
+  public void repeat(long sequence) {
+    Operation operation = unanswered.get(sequence);
+    if (operation != null) {
+      operation.stage = Stage.READY;
+    }
+  }
+
   void onDetached() {
     for (Operation operation : unanswered.values()) {
       operation.stage = Stage.READY;
@@ -335,6 +350,9 @@ public final class Operations {
     } else {
       operation.stage = Stage.QUEUED;
       operation.wasQueued = true;
+      if (operation.deadline != null && operation.waitUntil < operation.deadline.at()) {
+        setDeadline(operation, operation.waitUntil);
+      }
       // A candidate's token can change while it waits.
       operation.token = operation.kind.equals("acquire") ? token : 0;
     }

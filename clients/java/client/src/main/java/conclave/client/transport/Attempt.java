@@ -57,6 +57,7 @@ public final class Attempt implements Waiting.Pending<Message>, Source {
       Message message = reply.message();
       boolean isStream = post.kind().isStream();
       if (isStream ? message.has("result") : reply.status() == 200) {
+        cluster.hasWorked = true;
         cluster.members.onAnswer(endpoint);
         if (post.history() != null) {
           post.history().onAnswer(clusterName);

@@ -2,6 +2,7 @@ package conclave.client.transport;
 
 import static conclave.client.runtime.Clock.now;
 
+import conclave.client.ConclaveException;
 import conclave.client.NotAppliedException;
 import conclave.client.RejectedException;
 import conclave.client.UnknownOutcomeException;
@@ -29,6 +30,7 @@ public final class Cluster {
   final SilenceWatch silenceWatch;
   final Members members;
   final Opening.Fallback fallback = new Opening.Fallback();
+  volatile boolean hasWorked;
 
   private final Map<HubKey, WatchHub> watchHubs = new ConcurrentHashMap<>();
   private final Failover.Outage outage = new Failover.Outage();
@@ -54,6 +56,11 @@ public final class Cluster {
 
   public Failover newFailover() {
     return new Failover(settings, outage, members::learned);
+  }
+
+  /** Returns whether this is a proxy's error page that may pass. Until an endpoint has worked, it points to a wrong setting. */
+  public boolean waitsOut(ConclaveException error) {
+    return (hasWorked || choice.hasFoundCluster) && Refusals.ERROR_PAGE.matcher(error.reason()).lookingAt();
   }
 
   public void close() {

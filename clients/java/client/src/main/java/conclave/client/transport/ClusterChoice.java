@@ -55,6 +55,8 @@ final class ClusterChoice {
     }
   }
 
+  volatile boolean hasFoundCluster;
+
   private final Settings settings;
   private final Http http;
   private final Threads threads;
@@ -158,6 +160,7 @@ final class ClusterChoice {
     isMade |= !candidates.isEmpty() || answers.values().stream().anyMatch(answer -> answer.status() == 404);
     for (Found cluster : candidates) {
       chosen = cluster.name();
+      hasFoundCluster = true;
       for (Answer answer : answers.values()) {
         if (cluster.hasLeader() && answer.status() != 404 && !(answer.hasLeader() && cluster.answers().contains(answer))) {
           skipped.put(answer.endpoint(), "it has no quorum, or belongs to another cluster");

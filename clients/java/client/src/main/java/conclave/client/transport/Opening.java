@@ -118,7 +118,7 @@ public final class Opening {
     try {
       return probe.poll() != null;
     } catch (RejectedException refusal) {
-      if (!probe.wasSent() || (evidence > 0 && Refusals.isServerTrouble(refusal))) {
+      if (!probe.wasSent() || (evidence > 0 && (Refusals.isServerTrouble(refusal) || cluster.waitsOut(refusal)))) {
         throw refusal;
       }
       return true;

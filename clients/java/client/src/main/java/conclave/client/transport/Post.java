@@ -13,6 +13,9 @@ import java.util.List;
  * history is null if any cluster may answer.
  */
 public record Post(Kind kind, String path, List<Message> messages, double patience, double endBy, double answerBy, History history) {
+  /** Proxies close a connection that is idle for long. */
+  private static final double HEARTBEAT_MAX = 10;
+
   /** How a request travels. */
   public enum Kind {
     /** It never waits for another request: a renewal, the opening or end of a session, a login, or a wait for other clients. */
@@ -67,6 +70,10 @@ public record Post(Kind kind, String path, List<Message> messages, double patien
     }
     if (requiresLeader()) {
       lines.append("Grpc-Metadata-Hasleader: true\r\n");
+    }
+    if (kind == Kind.WATCH) {
+      long millis = (long) Math.ceil(1000 * Math.min(patience / 3, HEARTBEAT_MAX));
+      lines.append("Grpc-Metadata-Conclave-Heartbeat-Ms: ").append(millis).append("\r\n");
     }
     return lines.toString();
   }
