@@ -30,8 +30,8 @@ from tls import Tls
 from harness import SKIPPED, suite
 
 __all__ = ["Addresses", "Causes", "Choice", "CutOffServer", "Faults", "Histories", "Judge", "Keys", "Limits", "Links", "LongLinks", "Names",
-           "Obstacles", "Operators", "Outages", "Path", "Prefetch", "Primitives", "Proxies", "Refusals", "Schedules", "Settings", "Sickness",
-           "Streams", "Tls", "Upgrade", "Watches"]
+           "Obstacles", "Operators", "Outages", "Path", "Prefetch", "Primitives", "Proxies", "Refusals", "Schedules", "Settings",
+           "Sickness", "Streams", "Tls", "Upgrade", "Watches"]
 
 
 def main():

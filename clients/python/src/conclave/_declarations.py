@@ -9,7 +9,7 @@ from ._log import log
 from ._wire import Message
 
 
-async def _declare(what: str, attempt: Callable[[], Awaitable[object]]) -> Error | None:
+async def _declare(engine: Engine, what: str, attempt: Callable[[], Awaitable[object]]) -> Error | None:
     """Tries until the cluster answers. Returns its objection if the thing exists with other settings."""
     retries = Retries(f"declare {what}")
     while True:
@@ -21,12 +21,12 @@ async def _declare(what: str, attempt: Callable[[], Awaitable[object]]) -> Error
                 return error
             # A single call is rejected for a full quota or a proxy's error page, but both pass.
             passes = error.reason in _reasons.TRANSIENT or error.reason.startswith("HTTP_")
-            await (retries.pause if passes else retries.pause_or_raise)(error)
+            await (retries.pause(error) if passes else retries.pause_or_raise(error, engine.cluster))
 
 
 async def declare_queue(engine: Engine, queue: str, settings: QueueSettings) -> None:
     # Without settings, its worker declares it.
-    if settings and (objection := await _declare(f"the queue {queue!r}", lambda: create_queue(engine, queue, **settings))):
+    if settings and (objection := await _declare(engine, f"the queue {queue!r}", lambda: create_queue(engine, queue, **settings))):
         log.warning("Conclave: the service uses the queue %r as it is: %s", queue, objection)
 
 
@@ -36,16 +36,16 @@ async def declare_pool(engine: Engine, pool: str, shards: int, delay: float, rej
         await create_pool(engine, pool, shards=shards, delay=found.delay, rejoin=found.rejoin)
 
     what = f"the pool {pool!r}"
-    if objection := await _declare(what, lambda: create_pool(engine, pool, shards=shards, delay=delay, rejoin=rejoin)):
-        log.warning("Conclave: the service uses the pool %r as it is: %s", pool, await _declare(what, add_shards) or objection)
+    if objection := await _declare(engine, what, lambda: create_pool(engine, pool, shards=shards, delay=delay, rejoin=rejoin)):
+        log.warning("Conclave: the service uses the pool %r as it is: %s", pool, await _declare(engine, what, add_shards) or objection)
 
 
 async def declare_schedule(engine: Engine, name: str, settings: Message, *, may_change: bool) -> None:
     """An update, unlike a replacement, keeps the settings that it does not name."""
     what, request = f"the schedule {name!r}", {"name": name, "settings": settings}
-    while await _declare(what, lambda: _set(engine, "schedule/create", request)) and may_change:
+    while await _declare(engine, what, lambda: _set(engine, "schedule/create", request)) and may_change:
         try:
-            await _declare(what, lambda: _set(engine, "schedule/update", request))
+            await _declare(engine, what, lambda: _set(engine, "schedule/update", request))
             return
         except Rejected as error:
             if error.reason != "NO_SCHEDULE":

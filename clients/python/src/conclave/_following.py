@@ -96,9 +96,10 @@ class Follower(abc.ABC):
             try:
                 await self._read(server)
             except (NoAnswer, TimeoutError, Rejected) as error:
+                is_page = self._engine.cluster.waits_out(error)
                 if isinstance(error, Rejected) and error.reason == "PLACE_UNKNOWN" and self._start_over():
                     self._history = History()
-                elif isinstance(error, Rejected) and error.reason not in _reasons.SERVER_TROUBLE and not self._engine.cluster.waits_out(error):
+                elif isinstance(error, Rejected) and error.reason not in _reasons.SERVER_TROUBLE and not is_page:
                     raise
                 await asyncio.sleep(self._failover.on_failure(server, error))
 
