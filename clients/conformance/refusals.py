@@ -62,7 +62,7 @@ class Refusals(IsolatedScenario):
         def is_first_use(data):
             used = {route for route in list(routes) if data.startswith(b"POST " + route)}
             routes.difference_update(used)
-            return used
+            return used or data.startswith(b"POST /v1/batch")
 
         driver = self.driver(endpoints=self.proxy_that_forbids(is_first_use).endpoint)
         self.ask("pool/create", name="pool")

@@ -5,7 +5,9 @@ add_test(NAME web.browser
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/browser_test.py --conclave $<TARGET_FILE:conclave>)
 add_test(NAME web.console_server
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/console_server_test.py --conclave $<TARGET_FILE:conclave>)
-set_tests_properties(web.clients web.browser web.console_server PROPERTIES LABELS interop TIMEOUT 600 SKIP_RETURN_CODE 77
+add_test(NAME web.streams
+  COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/streams_test.py --conclave $<TARGET_FILE:conclave>)
+set_tests_properties(web.clients web.browser web.console_server web.streams PROPERTIES LABELS interop TIMEOUT 600 SKIP_RETURN_CODE 77
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 set_tests_properties(web.browser PROPERTIES PROCESSORS 3 RESOURCE_LOCK browser COST 300)
 set(json_http2 /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/json_http2.py --conclave $<TARGET_FILE:conclave>

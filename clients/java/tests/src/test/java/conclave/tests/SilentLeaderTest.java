@@ -13,7 +13,7 @@ import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import conclave.client.ConclaveClient;
 import conclave.client.ConclaveException;
-import conclave.client.NotAcquiredException;
+import conclave.client.LockOptions;
 import conclave.client.NotAppliedException;
 import conclave.client.TxnResult;
 import conclave.client.UnknownOutcomeException;
@@ -29,6 +29,8 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -81,7 +83,9 @@ class SilentLeaderTest {
       client.txn().commit();
       for (int waits = 0; asked.size() < 2; waits++) {
         assertTrue(waits < 6, "the session has stayed with the silent server");
-        assertThrows(NotAcquiredException.class, () -> client.lock("name", Duration.ofMillis(500)));
+        CompletableFuture<?> wait = client.lockAsync("name", LockOptions.defaults());
+        assertThrows(TimeoutException.class, () -> wait.get(500, TimeUnit.MILLISECONDS));
+        wait.cancel(true);
       }
     }
   }
