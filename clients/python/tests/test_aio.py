@@ -32,8 +32,8 @@ def test_both_interfaces_have_the_same_names_and_arguments():
         return {name: [(each.name, each.kind, each.default) for each in inspect.signature(function).parameters.values()]
                 for name, function in inspect.getmembers(kind, inspect.isfunction) if not name.startswith("_")}
 
-    assert {*aio.__all__, "aio"} == set(conclave.__all__)
-    for name in ("Client", "Held", "Item", "Task", "Membership"):
+    assert {*aio.__all__, "aio"} == {*conclave.__all__, "to_thread"}
+    for name in ("Client", "Held", "Item", "Task", "Membership", "Service"):
         assert surface(getattr(aio, name)) == surface(getattr(conclave, name))
 
 

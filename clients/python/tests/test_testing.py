@@ -66,7 +66,10 @@ def test_a_failed_start_names_its_cause(monkeypatch, tmp_path):
         Server()
 
 
-def test_the_fixtures_as_the_manual_uses_them(tmp_path):
+def test_the_fixtures_as_the_manual_uses_them(tmp_path, monkeypatch):
+    # The module reads its settings on import, so they must be well formed.
+    for variable, value in {"CACERT": "", "CLUSTER_ID": "1", "PASSWORD": "of production"}.items():
+        monkeypatch.setenv(f"CONCLAVE_{variable}", value)
     plugin = tomllib.loads((ROOT / "clients/python/pyproject.toml").read_text())["project"]["entry-points"]["pytest11"]["conclave"]
     (tmp_path / "test_backup.py").write_text(python_blocks("docs/clients/python.md")[-1])
     subprocess.run([sys.executable, "-m", "pytest", "-p", plugin], cwd=tmp_path, check=True, timeout=LIMIT,

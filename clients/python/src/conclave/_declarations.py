@@ -19,8 +19,8 @@ async def _declare(engine: Engine, what: str, attempt: Callable[[], Awaitable[ob
         except Error as error:
             if error.reason in ("POOL_DIFFERS", "QUEUE_DIFFERS", "SCHEDULE_DIFFERS"):
                 return error
-            # A single call is rejected for a full quota or a proxy's error page, but both pass.
-            passes = error.reason in _reasons.TRANSIENT or error.reason.startswith("HTTP_")
+            # A single call is rejected for a full quota, but that passes.
+            passes = error.reason in _reasons.TRANSIENT
             await (retries.pause(error) if passes else retries.pause_or_raise(error, engine.cluster))
 
 
