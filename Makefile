@@ -13,7 +13,7 @@ SEED ?= 1
 
 .PHONY: help setup build package server-packages test nightly release-check interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks \
   bench fuzz asan tsan tidy format btrfs plain planted digests differential kubernetes control-plane helm streams links year fencing \
-  frameworks endurance machine pods power-cuts clean
+  frameworks endurance machine pods power-cuts virtual-threads clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
 define release
@@ -214,6 +214,11 @@ streams:
 	$(call release,developer,conclave)
 	cd clients/java && mvn --batch-mode --quiet --activate-profiles checks test-compile
 	@tools/test/streams.sh
+
+## make virtual-threads  the Java client's tests on JDK 21, and with virtual threads on 21 and 25; needs micromamba
+virtual-threads:
+	$(call release,all,conclave)
+	@tools/test/virtual_threads.sh build/release/conclave
 
 ## make links     the four libraries on links that are slow, stall and break
 links:

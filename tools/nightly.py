@@ -106,6 +106,7 @@ def all_steps() -> Iterator[Step]:
     yield Step("helm", "make helm", (*BUILD_FILES, "deploy/", "src/cli/", "src/server/recovery/", "tests/harness/", "tests/kubernetes/",
                                      "tools/manifests.py"))
     yield Step("streams", "make streams", ALL_CODE)
+    yield Step("virtual-threads", "make virtual-threads", ALL_CODE)
     yield Step("links", "make links", ALL_CODE)
     yield Step("year", "make year", ALL_CODE)
     yield Step("fencing", "make fencing", ALL_CODE)
