@@ -127,6 +127,8 @@ func (p *poolRole) report(j *job, result outcome) (string, any) {
 	return kind, body
 }
 
+func (p *poolRole) insteadOf(any, core.Ended) (string, any) { return "", nil }
+
 func (p *poolRole) onListed(j *job, item wire.OwnedItem) {
 	known := j.item
 	if item.Revision <= known.Revision {

@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"time"
 
 	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/core"
 	"conclave.example/conclave/internal/limits"
 	"conclave.example/conclave/internal/reasons"
 	"conclave.example/conclave/internal/wire"
@@ -32,7 +34,7 @@ type Task struct {
 }
 
 // Work calls the function on a new goroutine for each task. The task is done if it returns nil, and is tried again after
-// the queue's back-off if it fails or panics; see also [RetryAfter] and [DoNotRetry]. Its context ends before anyone else
+// the queue's back-off if it fails or panics; see [RetryAfter], [Postpone] and [DoNotRetry]. Its context ends before anyone else
 // can have the task. A function that returns after that may not have finished, so its task runs again, without a failure.
 //
 // Work goes on through outages, and returns when all its functions have: with the error of ctx, with a refusal such as
@@ -53,17 +55,30 @@ func (c *Client) Work(ctx context.Context, queue string, function func(context.C
 // RetryAfter returns an error for a task's function that fails the attempt, and chooses the delay before the next one,
 // up to 30 days.
 func RetryAfter(delay time.Duration, err error) error {
-	delayMs := wire.Uint(wire.Milliseconds(min(max(delay, 0), limits.TaskDelayMax)))
-	return &verdict{err, &delayMs}
+	return &verdict{cause: err, retryAfterMs: delayMs(delay)}
+}
+
+// Postpone returns an error for a task's function that has the task run again after a delay of up to 30 days. That costs
+// no attempt, and is no failure. Below feature level 10 it counts as [RetryAfter].
+func Postpone(delay time.Duration) error {
+	return &verdict{cause: ErrPostponed, retryAfterMs: delayMs(delay), postpones: true}
+}
+
+// ErrPostponed matches the error of [Postpone], so that a hook can tell it from a failure.
+var ErrPostponed = errors.New("the task was postponed")
+
+func delayMs(delay time.Duration) *wire.Uint {
+	return Ptr(wire.Uint(wire.Milliseconds(min(max(delay, 0), limits.TaskDelayMax))))
 }
 
 // DoNotRetry returns an error for a task's function that moves the task to the queue QUEUE.dead at once.
-func DoNotRetry(err error) error { return &verdict{err, nil} }
+func DoNotRetry(err error) error { return &verdict{cause: err} }
 
 // A verdict is a failure that decides about the next attempt.
 type verdict struct {
 	cause        error
 	retryAfterMs *wire.Uint // nil for never
+	postpones    bool
 }
 
 func (v *verdict) Unwrap() error { return v.cause }
@@ -86,6 +101,8 @@ type queueRole struct {
 	queues   []string
 	name     string
 	atOnce   int
+
+	postponeWarning sync.Once
 }
 
 func (q *queueRole) consume(capacity int) *wire.Consume {
@@ -136,6 +153,9 @@ func (q *queueRole) report(j *job, result outcome) (string, any) {
 		q.worker.prefetcher.onDone()
 		return "done", &wire.Done{Queue: j.Source, Task: j.Name, Token: wire.Int(j.Token)}
 	}
+	if verdict := verdictOf(result.failure); verdict != nil && verdict.postpones {
+		return "postpone", &wire.Postpone{Queue: j.Source, Task: j.Name, Token: wire.Int(j.Token), DelayMs: *verdict.retryAfterMs}
+	}
 	q.worker.retries.logger.Error("Conclave: a task has failed", "key", j.Key(), "error", result.failure)
 	body := &wire.Failed{Queue: j.Source, Task: j.Name, Token: wire.Int(j.Token), Error: shorten(result.failure.Error())}
 	if verdict := verdictOf(result.failure); verdict != nil {
@@ -145,4 +165,17 @@ func (q *queueRole) report(j *job, result outcome) (string, any) {
 		body.WasRefused = true
 	}
 	return "failed", body
+}
+
+func (q *queueRole) insteadOf(refused any, refusal core.Ended) (string, any) {
+	p, postpones := refused.(*wire.Postpone)
+	// On the stream, an older server takes an unknown operation for an invalid one.
+	if !postpones || refusal.Reason != "NOT_YET" && refusal.Reason != "INVALID_REQUEST" {
+		return "", nil
+	}
+	q.postponeWarning.Do(func() {
+		q.worker.retries.logger.Warn("Conclave: the cluster cannot postpone a task, which needs feature level 10, so that costs an attempt",
+			"error", refusal.Message)
+	})
+	return "failed", &wire.Failed{Queue: p.Queue, Task: p.Task, Token: p.Token, Error: ErrPostponed.Error(), RetryAfterMs: &p.DelayMs}
 }

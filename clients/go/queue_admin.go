@@ -127,6 +127,17 @@ func (c *Client) QueueDetails(ctx context.Context, queue string) (QueueDetails, 
 	return QueueDetails{description, answer.SetAside.convert()}, err
 }
 
+// QueueWaitReason says why tasks wait although a worker has a free place: a reason such as PAUSED, RUNNING_MAX or RATE,
+// and the same for people. Both are empty if none does.
+func (c *Client) QueueWaitReason(ctx context.Context, queue string) (reason, message string, err error) {
+	var answer struct {
+		Reason  string `json:"wait_reason"`
+		Message string `json:"wait_message"`
+	}
+	err = c.ask(ctx, "queue/describe", reading, wire.Fields{"name": queue}, &answer)
+	return answer.Reason, answer.Message, err
+}
+
 // Queues yields all queues by name. An error ends the sequence.
 func (c *Client) Queues(ctx context.Context) iter.Seq2[QueueDescription, error] {
 	return list(ctx, c, "queue/list", wire.Fields{}, "queues", queueAnswer.convert)

@@ -30,6 +30,8 @@ type role interface {
 	onListed(j *job, item wire.OwnedItem)
 	// report returns the operation that ends a job.
 	report(j *job, result outcome) (kind string, body any)
+	// insteadOf returns what must be sent in place of a report that the cluster has refused, or a nil body.
+	insteadOf(refused any, refusal core.Ended) (kind string, body any)
 }
 
 // A worker runs the application's function for the items of a pool or the tasks of queues.
@@ -180,7 +182,8 @@ func (w *worker) start(j *job) {
 			result = w.workOn(j)
 			<-w.slots
 		}
-		j.send(w.report(j, result))
+		kind, body := w.report(j, result)
+		w.send(j, kind, body)
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.latestRuns[key] == ended {
@@ -191,20 +194,29 @@ func (w *worker) start(j *job) {
 }
 
 // send reports the end of the job, and waits a while for the answer.
-func (j *job) send(kind string, body any) {
-	s, result := j.shift, make(chan core.Ended, 1)
+func (w *worker) send(j *job, kind string, body any) {
+	s, answered := j.shift, make(chan core.Ended)
 	s.mu.Lock()
 	delete(s.jobs, j.Assignment)
 	s.results[s.core.Submit(kind, body)] = func(ended core.Ended) {
 		// After any other outcome the event stream reports a loss, or the session has ended.
-		if ended.Outcome == core.Done {
+		switch ended.Outcome {
+		case core.Done:
 			s.assignments.OnReturned(j.Assignment, int64(ended.Answer.Revision))
+		case core.Rejected:
+			if kind, other := w.insteadOf(body, ended); other != nil {
+				s.cluster.Go(func() {
+					defer close(answered)
+					w.send(j, kind, other)
+				})
+				return
+			}
 		}
-		result <- ended
+		close(answered)
 	}
 	s.advance()
 	s.mu.Unlock()
-	receive(context.Background(), result, s.cluster.Timeout)
+	receive(context.Background(), answered, s.cluster.Timeout)
 }
 
 func (j *job) giveBack() (string, *wire.GiveBack) {
@@ -245,7 +257,8 @@ func (w *worker) workOn(j *job) outcome {
 	return outcome{failure, wasToldToStop && verdictOf(failure) == nil}
 }
 
-func (w *worker) await(j *job, call func() error) (ranTooLong bool, failure error) {
+// contain calls the application's function on a new goroutine, and turns each way in which it can end into an error.
+func contain(call func() error) <-chan error {
 	returned := make(chan error, 1)
 	go func() {
 		err := errors.New("the function has ended its goroutine")
@@ -260,6 +273,11 @@ func (w *worker) await(j *job, call func() error) (ranTooLong bool, failure erro
 			_, _, _ = err.Error(), verdictOf(err), asError(err)
 		}
 	}()
+	return returned
+}
+
+func (w *worker) await(j *job, call func() error) (ranTooLong bool, failure error) {
+	returned := contain(call)
 	limit := time.NewTimer(w.runMax)
 	defer limit.Stop()
 	select {

@@ -93,13 +93,16 @@ type Operation struct {
 // GivesBack reports whether abandoning the operation would block others for as long as the session lives.
 func (r Request) GivesBack() bool {
 	switch r.Kind {
-	case "cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed":
+	case "cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed", "postpone":
 		return true
 	}
 	return false
 }
 
 func (op *Operation) isRetriedAfter(reason string) bool {
+	if op.Kind == "postpone" && reason == "NOT_YET" {
+		return false // The worker gives the task back in another way.
+	}
 	return reasons.IsTransient(reason) || op.GivesBack() && !reasons.IsNothingToGiveBack(reason)
 }
 

@@ -334,6 +334,21 @@ func (m *EnqueueMany) Append(b []byte) []byte {
 	return b
 }
 
+type Postpone struct {
+	Queue   string `json:"queue,omitempty"`
+	Task    string `json:"task,omitempty"`
+	Token   Int    `json:"token,omitempty"`
+	DelayMs Uint   `json:"delay_ms,omitempty"`
+}
+
+func (m *Postpone) Append(b []byte) []byte {
+	b = appendString(b, 1, m.Queue)
+	b = appendString(b, 2, m.Task)
+	b = appendNumber(b, 3, m.Token)
+	b = appendNumber(b, 4, m.DelayMs)
+	return b
+}
+
 type SessionRequest struct {
 	Session     Int            `json:"session,omitempty"`
 	Sequence    Uint           `json:"sequence,omitempty"`
@@ -356,6 +371,7 @@ type SessionRequest struct {
 	Failed      *Failed        `json:"failed,omitempty"`
 	Enqueue     *Enqueue       `json:"enqueue,omitempty"`
 	EnqueueMany *EnqueueMany   `json:"enqueue_many,omitempty"`
+	Postpone    *Postpone      `json:"postpone,omitempty"`
 }
 
 func (m *SessionRequest) Append(b []byte) []byte {
@@ -380,6 +396,7 @@ func (m *SessionRequest) Append(b []byte) []byte {
 	b = appendOptionalMessage(b, 66, m.Failed)
 	b = appendOptionalMessage(b, 67, m.Enqueue)
 	b = appendOptionalMessage(b, 69, m.EnqueueMany)
+	b = appendOptionalMessage(b, 70, m.Postpone)
 	return b
 }
 
@@ -1029,6 +1046,8 @@ func (m *SessionRequest) Set(what any) {
 		m.Enqueue = what
 	case *EnqueueMany:
 		m.EnqueueMany = what
+	case *Postpone:
+		m.Postpone = what
 	default:
 		panic("conclave: a session has no request of this type")
 	}

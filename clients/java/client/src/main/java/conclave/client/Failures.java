@@ -30,6 +30,18 @@ final class Failures {
     return report;
   }
 
+  /** Returns null unless the outermost verdict among the causes puts the task off. */
+  static PostponeException postponement(Throwable failure) {
+    for (Throwable each : causes(failure)) {
+      if (each instanceof PostponeException postponement) {
+        return postponement;
+      } else if (each instanceof RetryAfterException || each instanceof DoNotRetryException) {
+        break;
+      }
+    }
+    return null;
+  }
+
   /** An exception's text comes from the application's code, which can fail too. */
   static String describe(Throwable failure) {
     try {

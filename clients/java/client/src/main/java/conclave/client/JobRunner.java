@@ -10,6 +10,7 @@ import conclave.client.core.Assignments;
 import conclave.client.core.Event;
 import conclave.client.core.Event.Ended;
 import conclave.client.core.Operation;
+import conclave.client.core.Outcome;
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.InterruptWatch;
 import conclave.client.runtime.Threads;
@@ -119,6 +120,11 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
   boolean takeSlot(Semaphore free, Job job) {
     free.acquireUninterruptibly();
     return true;
+  }
+
+  /** Returns what must be sent in place of a report that the cluster has refused, or null. The caller holds the monitor. */
+  Report insteadOf(Report refused, Ended refusal) {
+    return null;
   }
 
   Report giveBack(Job job) {
@@ -445,7 +451,7 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
     }
     if (failure instanceof RetryAfterException || failure instanceof DoNotRetryException) {
       LOG.log(WARNING, failed + ": " + failure, failure.getCause());
-    } else if (failure != null) {
+    } else if (failure != null && (grant.taskKey == null || Failures.postponement(failure) == null)) {
       LOG.log(ERROR, failed, failure);
     }
     return reportOf(job, failure);
@@ -469,16 +475,26 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
       if (job.grant != null) {
         job.grant.lose("RELEASED", "its work has ended");
       }
-      job.session.startSoon(job.session.operations.submit(report.kind(), report.body())).thenAccept(ended -> {
-        // After any other outcome the event stream reports a loss, or the session has ended.
-        if (ended.isDone()) {
-          job.assignments.onReturned(job.id, ended.answer().number("revision"));
-        }
-        forget(job);
-        patience.cancel();
-      });
+      send(job, report, patience);
       return true;
     }));
+  }
+
+  private void send(Job job, Report report, Timer.Alarm patience) {
+    job.session.startSoon(job.session.operations.submit(report.kind(), report.body())).thenAccept(ended -> {
+      Report other = ended.outcome() == Outcome.REJECTED ? insteadOf(report, ended) : null;
+      if (other != null) {
+        // The session is in the middle of a change.
+        engine.threads.at(now(), () -> engine.monitor.run(() -> send(job, other, patience)));
+        return;
+      }
+      // After any other outcome the event stream reports a loss, or the session has ended.
+      if (ended.isDone()) {
+        job.assignments.onReturned(job.id, ended.answer().number("revision"));
+      }
+      forget(job);
+      patience.cancel();
+    });
   }
 
   private void forget(Job job) {

@@ -2,6 +2,7 @@ package conclave.client;
 
 import conclave.client.core.Event.Ended;
 import conclave.client.runtime.Threads;
+import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -12,6 +13,7 @@ final class QueueRunner extends JobRunner<Task> {
   private final Message consume;
   private final Prefetcher prefetcher;
   private final boolean prefetches;
+  private boolean hasWarnedOfPostponing;
 
   QueueRunner(Engine engine, List<String> queues, QueueOptions options, Work<? super Task, ?> work) {
     super(engine, "work on " + queues, options.common, options.runMax, work);
@@ -67,7 +69,27 @@ final class QueueRunner extends JobRunner<Task> {
     if (failure == null) {
       prefetcher.onDone(job.session);
     }
+    PostponeException postponement = Failures.postponement(failure);
+    if (postponement != null) {
+      return new Report("postpone", task.set("delay_ms", Checks.millis("the delay", postponement.delay(), Limits.TASK_DELAY_MAX)));
+    }
     return failure == null ? new Report("done", task) : new Report("failed", task.with(Failures.report(failure)));
+  }
+
+  @Override
+  Report insteadOf(Report refused, Ended refusal) {
+    // On the stream, an older server takes an unknown operation for an invalid one.
+    if (!refused.kind().equals("postpone") || !List.of("NOT_YET", "INVALID_REQUEST").contains(refusal.reason())) {
+      return null;
+    }
+    if (!hasWarnedOfPostponing) {
+      hasWarnedOfPostponing = true;
+      Threads.LOG.log(System.Logger.Level.WARNING,
+          "Conclave: the cluster cannot postpone a task, which needs feature level 10, so that costs an attempt: " + refusal.message());
+    }
+    Message body = refused.body();
+    return new Report("failed", Message.of("queue", body.text("queue"), "task", body.text("task"), "token", body.number("token"),
+        "error", "the task was postponed", "retry_after_ms", body.number("delay_ms")));
   }
 
   /** The work may have put its task again itself, so it is not disturbed. Its guard fails from now on. */

@@ -80,6 +80,14 @@ public final class Queues {
    */
   public record Purged(long tasks, long running) {}
 
+  /**
+   * Why tasks wait although a worker has a free place.
+   *
+   * @param reason such as PAUSED, RUNNING_MAX or RATE; more may be added
+   * @param message the same, for people
+   */
+  public record WaitReason(String reason, String message) {}
+
   private final Administration calls;
 
   Queues(Engine engine) {
@@ -106,6 +114,12 @@ public final class Queues {
   public Details details(String queue) {
     Message answer = calls.call("queue/describe", Message.of("name", Checks.name(queue)));
     return new Details(queueOf(answer), Administration.troubles(answer, "set_aside"));
+  }
+
+  /** Returns why tasks wait although a worker has a free place, or nothing if none does. */
+  public Optional<WaitReason> waitReason(String queue) {
+    Message answer = calls.call("queue/describe", Message.of("name", Checks.name(queue)));
+    return Administration.optional(answer, "wait_reason").map(reason -> new WaitReason(reason, answer.text("wait_message")));
   }
 
   /** Describes all queues. */

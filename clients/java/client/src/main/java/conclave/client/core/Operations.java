@@ -41,7 +41,7 @@ public final class Operations {
    * there is nothing to give back.
    */
   static final Set<String> GIVING_BACK =
-      Set.of("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed");
+      Set.of("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed", "postpone");
 
   /** The answers on the stream, apart from those to claims, whose content a caller needs. */
   private static final List<String> RESULTS = List.of("released", "task_ended", "enqueued", "given_back");
@@ -371,6 +371,9 @@ public final class Operations {
     }
     if (operation.parts != null && operation.attemptsInDoubt == 0) {
       split(now, operation, reason, message);
+    } else if (operation.kind.equals("postpone") && reason.equals("NOT_YET")) {
+      // The worker gives the task back in another way.
+      finish(operation, Outcome.REJECTED, reason, message);
     } else if (Reasons.TRANSIENT.contains(reason)
         || (GIVING_BACK.contains(operation.kind) && !Reasons.NOTHING_TO_GIVE_BACK.contains(reason))) {
       retryLater(now, operation, reason, message);

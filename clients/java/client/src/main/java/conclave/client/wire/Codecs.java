@@ -108,6 +108,11 @@ public final class Codecs {
       new Field(3, "if_absent", Label.PLAIN, FieldType.BOOL),
       new Field(4, "unique_for_ms", Label.PLAIN, FieldType.UINT64),
       new Field(5, "guards", Label.REPEATED, KEY_GUARD));
+  private static final Codec POSTPONE = new Codec(
+      new Field(1, "queue", Label.PLAIN, FieldType.STRING),
+      new Field(2, "task", Label.PLAIN, FieldType.STRING),
+      new Field(3, "token", Label.PLAIN, FieldType.INT64),
+      new Field(4, "delay_ms", Label.PLAIN, FieldType.UINT64));
   public static final Codec SESSION_REQUEST = new Codec(
       new Field(1, "session", Label.PLAIN, FieldType.INT64),
       new Field(2, "sequence", Label.PLAIN, FieldType.UINT64),
@@ -129,7 +134,8 @@ public final class Codecs {
       new Field(65, "done", Label.OPTIONAL, DONE),
       new Field(66, "failed", Label.OPTIONAL, FAILED),
       new Field(67, "enqueue", Label.OPTIONAL, ENQUEUE),
-      new Field(69, "enqueue_many", Label.OPTIONAL, ENQUEUE_MANY));
+      new Field(69, "enqueue_many", Label.OPTIONAL, ENQUEUE_MANY),
+      new Field(70, "postpone", Label.OPTIONAL, POSTPONE));
   private static final Codec WATCH_CREATE_REQUEST = new Codec(
       new Field(1, "key", Label.PLAIN, FieldType.BYTES),
       new Field(2, "range_end", Label.PLAIN, FieldType.BYTES),
