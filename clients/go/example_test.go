@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"os/signal"
-	"syscall"
 
 	"conclave.example/conclave"
 )
@@ -55,17 +53,9 @@ func ExampleClient_Elect() {
 	// context canceled
 }
 
-// A service that leads and has workers stops as a whole, on SIGTERM or when one of its parts fails.
-func ExampleClient_Drain() {
-	client, err := conclave.Connect(conclave.Config{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	ctx := context.Background()
-	if _, err := client.CreatePool(ctx, "regions", 16, conclave.PoolSettings{}); err != nil { // once, in a step of the deployment
-		log.Fatal(err)
-	}
-	stopping, stop := signal.NotifyContext(ctx, syscall.SIGTERM)
+// A service that leads and has workers stops as a whole, on SIGTERM or when the cluster refuses one of its parts.
+func ExampleService() {
+	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 
 	lead := func(ctx context.Context, _ *conclave.Held) error {
@@ -78,14 +68,12 @@ func ExampleClient_Drain() {
 	own := func(ctx context.Context, _ *conclave.Item) error { <-ctx.Done(); return nil }
 	write := func(_ context.Context, task *conclave.Task) error { log.Print("writing ", task.Name()); return nil }
 
-	leader, workers := make(chan error, 1), make(chan error, 2)
-	go func() { defer stop(); leader <- client.Elect(ctx, "planner", lead, conclave.ElectOptions{}) }()
-	go func() { defer stop(); workers <- client.Serve(ctx, "regions", own, conclave.ServeOptions{}) }()
-	go func() { defer stop(); workers <- client.Work(ctx, "reports", write, conclave.WorkOptions{}) }()
-
-	<-stopping.Done()
-	client.Drain()
-	fmt.Println(errors.Join(<-workers, <-workers, client.Close(), <-leader))
+	var service conclave.Service
+	service.Lead("planner", lead, conclave.ElectOptions{})
+	service.DeclarePool("regions", 16, conclave.PoolSettings{})
+	service.Serve("regions", own, conclave.ServeOptions{})
+	service.Cron("reports", "0 3 * * *", write, conclave.CronOptions{TimeZone: "Europe/Berlin"})
+	fmt.Println(service.Run(ctx))
 	// Output:
 	// leading
 	// resigning

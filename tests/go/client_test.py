@@ -12,6 +12,7 @@ import unittest
 
 from harness import ROOT, cluster, suite
 from harness.go_tools import CLIENT, environment, go, require
+from harness.guides import check_mailer
 
 HERE = ROOT / "tests/go"
 
@@ -21,6 +22,12 @@ HERE = ROOT / "tests/go"
 class Library(unittest.TestCase):
     def test_its_own_tests_pass_under_the_race_detector(self):
         go(CLIENT, "test", "-race", "-count=1", "./...", CONCLAVE_BINARY=os.path.abspath(suite.OPTIONS.conclave))
+
+    def test_three_copies_of_a_service_survive_a_deploy(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            go(CLIENT, "build", "-race", "-o", directory, "./internal/shop")
+            subprocess.run([sys.executable, "-B", ROOT / "tests/service/deploy_test.py", "--conclave", suite.OPTIONS.conclave, "--",
+                            "env", "GORACE=atexit_sleep_ms=0", f"{directory}/shop"], check=True, timeout=600)
 
     def test_vet_finds_nothing(self):
         for module in CLIENT, CLIENT / "gocronlock":
@@ -49,7 +56,7 @@ class NewProject(unittest.TestCase):
         self.directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.project = self.directory / "project"
         subprocess.run([sys.executable, "-B", ROOT / "tools/package/libraries.py", "--only", "go", self.project], check=True, timeout=60)
-        (self.project / "main.go").write_text(re.findall(r"```go\n(.*?)```", self.PAGE, re.S)[0])
+        (self.project / "main.go").write_text(re.findall(r"```go\n(.*?)```", self.PAGE, re.S)[1])
         self.from_archive, self.from_tag = re.findall(r"```console\n(.*?)```", self.PAGE, re.S)
         # Git reads the page's address from a local repository, and may use nothing but files.
         (self.directory / "gitconfig").write_text(
@@ -73,6 +80,12 @@ class NewProject(unittest.TestCase):
     def test_it_takes_the_module_from_the_archive(self) -> None:
         self.shell("sha256sum --check --strict SHA256SUMS", self.project)
         self.follow(self.from_archive)
+        service = re.findall(r"```go\n(.*?)```", self.PAGE, re.S)[0]
+        self.assertIn(service, (CLIENT / "README.md").read_text())
+        (self.project / "main.go").write_text(service)
+        self.shell("go build -o mailer", self.project)
+        with cluster.make(suite.OPTIONS, 1) as servers:
+            check_mailer([self.project / "mailer"], servers.endpoints)
 
     def test_it_takes_each_module_from_its_tag(self) -> None:
         (steps,) = self.project.glob("*-tags.txt")

@@ -10,6 +10,7 @@ import unittest
 import zipfile
 
 from harness import ROOT, suite
+from harness.guides import check_mailer
 
 PAGE = (ROOT / "docs/clients/java.md").read_text()
 POM = """<project>
@@ -103,8 +104,9 @@ class Outside(suite.Clustered, unittest.TestCase):
         project = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         (project / "pom.xml").write_text(pom("".join(blocks("xml"))))
         (junit_example,) = [block for block in blocks("java") if "class BackupTest" in block]
-        for path, source in {"src/main/java/Counter.java": blocks("java")[0], "src/test/java/BackupTest.java": junit_example}.items():
-            (project / path).parent.mkdir(parents=True)
+        for path, source in {"src/main/java/Mailer.java": blocks("java")[0], "src/main/java/Counter.java": blocks("java")[1],
+                             "src/test/java/BackupTest.java": junit_example}.items():
+            (project / path).parent.mkdir(parents=True, exist_ok=True)
             (project / path).write_text(source)
 
         output = self.run_in(project, "mvn", "--batch-mode", "test", "dependency:copy-dependencies", "-DincludeScope=runtime")
@@ -116,6 +118,9 @@ class Outside(suite.Clustered, unittest.TestCase):
         for run, flags in enumerate((["-cp", f"target/classes:{self.packages}/*"],
                                      ["-cp", "target/classes", "-p", "target/dependency", "--add-modules", "conclave.client"]), 1):
             self.assertRegex(self.run_in(project, "java", *flags, "Counter"), rf"^run {run} with token \d+\n$")
+        self.assertIn(blocks("java")[0], (ROOT / "clients/java/README.md").read_text())
+        check_mailer(["java", "-XX:TieredStopAtLevel=1", "-cp", project / "target/classes", "-p", project / "target/dependency",
+                      "--add-modules", "conclave.client", "Mailer"], self.cluster.servers[0].endpoint)
 
     def test_the_registry_that_was_built_for_spring_integration_6_serves_version_7(self) -> None:
         project = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))

@@ -13,3 +13,6 @@ endfunction()
 
 conclave_deploy_test(threads /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/shop_threads.py)
 conclave_deploy_test(asyncio /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/shop_asyncio.py)
+conclave_deploy_test(java ${PROJECT_SOURCE_DIR}/clients/java/tests/run.sh Shop)
+set_tests_properties(service.java PROPERTIES FIXTURES_REQUIRED java_client)
+# Go's service is compiled and run by tests/go/client_test.py.

@@ -7,7 +7,7 @@
     <version>0.4.0</version>
   </parent>
   <artifactId>conclave-spring-integration</artifactId>
-  <description>Spring Integration's LockRegistry on Conclave</description>
+  <description>Spring Integration's LockRegistry on Conclave, and a lifecycle bean for a service</description>
 
   <dependencies>
     <dependency>

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# run.sh PROGRAM [ARGUMENT ...]: runs Driver or FleetWorker, after `mvn -Pchecks test-compile`. The flags make the JVM start quickly.
+# run.sh PROGRAM [ARGUMENT ...]: runs Driver, FleetWorker or Shop, after `mvn -Pchecks test-compile`. The flags make the JVM start quickly.
 # The heap is small, so that the driver can fill it.
 set -euo pipefail
 here=$(dirname "$0")

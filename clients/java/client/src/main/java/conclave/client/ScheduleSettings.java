@@ -18,8 +18,7 @@ public final class ScheduleSettings {
 
   /** The expression is cron's five fields, a word such as {@code "@daily"}, or {@code "@every 90s"}. The zone is UTC. */
   public static ScheduleSettings of(String expression, String queue) {
-    return new ScheduleSettings(
-        Message.of("expression", Objects.requireNonNull(expression), "queue", Checks.name(queue), "time_zone", "UTC"));
+    return new ScheduleSettings(Message.of("expression", Objects.requireNonNull(expression), "queue", Checks.name(queue)));
   }
 
   /** Returns the expression. */
@@ -44,7 +43,7 @@ public final class ScheduleSettings {
 
   /** Returns the zone of the expression. */
   public String timeZone() {
-    return fields.text("time_zone");
+    return fields.text("time_zone", "UTC");
   }
 
   /** Sets the value of each task. */

@@ -1,0 +1,72 @@
+package conclave_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"conclave.example/conclave"
+)
+
+// postponeTwice returns the attempts that the function has seen, and how often the log mentions the matter.
+func postponeTwice(t *testing.T, config conclave.Config) string {
+	var attempts []int
+	var log bytes.Buffer
+	config.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	client, begunAt := connectWith(t, config), time.Now()
+	must(client.Enqueue(ctx, nameOf(t), conclave.NewTask{}))
+	equal(t, client.Work(ctx, nameOf(t), func(_ context.Context, task *conclave.Task) error {
+		if attempts = append(attempts, task.Attempt); len(attempts) < 3 {
+			return fmt.Errorf("wrapped: %w", conclave.Postpone(100*time.Millisecond))
+		}
+		client.Drain()
+		return nil
+	}, conclave.WorkOptions{}), nil)
+	equal(t, time.Since(begunAt) >= 200*time.Millisecond, true)
+	equal(t, client.Close(), nil)
+	return fmt.Sprint(attempts, strings.Count(log.String(), "cannot postpone")+strings.Count(log.String(), "was postponed"))
+}
+
+func TestPostponingCostsNoAttempt(t *testing.T) {
+	equal(t, postponeTwice(t, server.Config()), "[1 1 1] 0")
+}
+
+func TestPostponingIsARetryAtAnOlderServer(t *testing.T) {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server.Endpoint})
+	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != "POST" || r.URL.Path == "/v1/batch" || r.URL.Path == "/v1/queue/postpone" {
+			http.NotFound(w, r)
+		} else {
+			proxy.ServeHTTP(w, r)
+		}
+	}))
+	defer older.Close()
+	equal(t, postponeTwice(t, conclave.Config{Endpoints: []string{older.URL}, OnlyGivenEndpoints: true}), "[1 2 3] 1")
+}
+
+func TestAQueueSaysWhyItsTasksWait(t *testing.T) {
+	client := connect(t)
+	must(client.CreateQueue(ctx, nameOf(t), conclave.QueueSettings{Paused: conclave.Ptr(true)}))
+	must(client.Enqueue(ctx, nameOf(t), conclave.NewTask{}))
+	go client.Work(ctx, nameOf(t), idle, conclave.WorkOptions{})
+	eventually(t, "it names the pause", func() bool {
+		reason, message, _ := client.QueueWaitReason(ctx, nameOf(t))
+		return reason == "PAUSED" && message != ""
+	})
+}
+
+func TestDeclarationsSendOnlyWhatTheyName(t *testing.T) {
+	client, queue, pool, second := connect(t), nameOf(t), nameOf(t)+"-p", conclave.Ptr(time.Second)
+	must(client.CreateQueue(ctx, queue, conclave.QueueSettings{Backoff: second, Attempts: conclave.Ptr(3)}))
+	must(client.CreatePool(ctx, pool, 0, conclave.PoolSettings{Delay: second, Rejoin: second}))
+	equal(t, errorOf(client.CreateQueue(ctx, queue, conclave.QueueSettings{Backoff: second})), nil)
+	equal(t, errorOf(client.CreatePool(ctx, pool, 0, conclave.PoolSettings{Delay: second})), nil)
+}

@@ -1,0 +1,212 @@
+package conclave
+
+import (
+	"cmp"
+	"context"
+	"os"
+	ossignal "os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"conclave.example/conclave/internal/limits"
+)
+
+// Kubernetes kills a process 30 seconds after SIGTERM.
+const defaultGrace = 25 * time.Second
+
+// A Service runs functions for queues, pools, elections and cron lines, through outages and deploys. The zero value is
+// ready for use. Register the functions, and then call [Service.Run], or [Service.Start] and [Service.Stop].
+//
+// Like [net/http.ServeMux], it panics at a mistake in the registration: a nil function, a name that has one already, or a
+// service that is running.
+type Service struct {
+	// Config is for the client, which each start makes anew.
+	Config Config
+	// Grace is the time for the whole stop, 25 seconds by default. Tasks may finish during four fifths of it, and then
+	// their contexts end.
+	Grace time.Duration
+	// Keep has the items of a named worker reserved at a stop; see [Client.DrainForRestart].
+	Keep time.Duration
+	// Around is called in place of each function, on its goroutine. It must call next, and its result counts as the function's.
+	Around func(ctx context.Context, job Job, next func(context.Context) error) error
+
+	mu           sync.Mutex
+	declarations map[string]step // by subject, such as `the queue "emails"`
+	functions    map[string]step
+	latest       *serviceRun
+}
+
+// A Job describes one call of a service's function.
+type Job struct {
+	*Grant
+	Kind   string // "task", "item" or "term"
+	Source string // the queue, pool or election
+	Value  []byte // of the task or item
+
+	_ struct{}
+}
+
+// Work registers the function for a queue's tasks, as in [Client.Work].
+func (s *Service) Work(queue string, function func(context.Context, *Task) error, options WorkOptions) {
+	call := wrap(function, func(task *Task) Job {
+		return Job{Grant: task.Grant, Kind: "task", Source: task.Queue, Value: task.Value}
+	})
+	s.register(&s.functions, subject("queue", queue), func(r *serviceRun) error {
+		return r.client.Work(r.values, queue, call(r), options)
+	})
+}
+
+// Serve registers the function for a pool's items, as in [Client.Serve]. It creates the pool if that is missing at the start.
+func (s *Service) Serve(pool string, function func(context.Context, *Item) error, options ServeOptions) {
+	call := wrap(function, func(item *Item) Job { return Job{Grant: item.Grant, Kind: "item", Source: pool, Value: item.Value} })
+	s.register(&s.functions, subject("pool", pool), func(r *serviceRun) error {
+		if err := r.ensurePool(pool); err != nil {
+			return err
+		}
+		return r.client.Serve(r.values, pool, call(r), options)
+	})
+}
+
+// Lead registers the function for each term of an election. If it fails or panics, the service logs that, resigns, pauses
+// and campaigns again.
+func (s *Service) Lead(election string, function func(context.Context, *Held) error, options ElectOptions) {
+	call := wrap(function, func(term *Held) Job { return Job{Grant: term.Grant, Kind: "term", Source: election} })
+	s.register(&s.functions, subject("election", election), func(r *serviceRun) error { return r.lead(election, call(r), options) })
+}
+
+// Cron registers the function for a schedule's runs, which are the tasks of a queue with the same name. The leader of the
+// election NAME.declarer declares the line, so an edit takes effect at the latest when the old release is gone.
+func (s *Service) Cron(name, expression string, function func(context.Context, *Task) error, options CronOptions) {
+	s.Work(name, function, options.Worker)
+	s.register(&s.functions, subject("schedule", name), func(r *serviceRun) error { return r.keepSchedule(name, expression, options) })
+}
+
+// DeclareQueue has the service create a queue before it works on it. One with other settings is logged, and used as it is.
+func (s *Service) DeclareQueue(queue string, settings QueueSettings) {
+	s.register(&s.declarations, subject("queue", queue), func(r *serviceRun) error { return r.declareQueue(queue, settings) })
+}
+
+// DeclarePool is like [Service.DeclareQueue], with the arguments of [Client.CreatePool].
+func (s *Service) DeclarePool(pool string, shards int, settings PoolSettings) {
+	s.register(&s.declarations, subject("pool", pool), func(r *serviceRun) error { return r.declarePool(pool, shards, settings) })
+}
+
+func (s *Service) register(steps *map[string]step, subject string, added step) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.latest.isRunning():
+		panic("conclave: the service is running, so it is too late to register " + subject)
+	case (*steps)[subject] != nil:
+		panic("conclave: " + subject + " is registered twice")
+	case *steps == nil:
+		*steps = map[string]step{}
+	}
+	(*steps)[subject] = added
+}
+
+// wrap returns what makes the function for one run.
+func wrap[T any, F func(context.Context, T) error](function F, describe func(T) Job) func(*serviceRun) F {
+	if function == nil {
+		panic("conclave: a service's function is nil")
+	}
+	return func(r *serviceRun) F {
+		return func(ctx context.Context, work T) error {
+			return r.call(ctx, describe(work), func(ctx context.Context) error { return function(ctx, work) })
+		}
+	}
+}
+
+// Run runs the service until SIGTERM, SIGINT, the end of ctx or a refusal, and returns as [Service.Stop] does. A second
+// signal ends the process. The functions' contexts have the values of ctx.
+func (s *Service) Run(ctx context.Context) error {
+	signals := make(chan os.Signal, 2)
+	ossignal.Notify(signals, syscall.SIGTERM, os.Interrupt)
+	defer ossignal.Stop(signals)
+	r, err := s.start(ctx)
+	if err != nil {
+		return err
+	}
+	for wasSignalled := false; ; wasSignalled = true {
+		select {
+		case <-r.ended:
+			return r.err()
+		case received := <-signals:
+			if wasSignalled {
+				// The default action would do nothing in a container's first process.
+				os.Exit(128 + int(received.(syscall.Signal)))
+			}
+			r.requestStop()
+		}
+	}
+}
+
+// Start starts the service in the background, without waiting for the cluster. It leaves the signals alone.
+func (s *Service) Start() error {
+	_, err := s.start(context.Background())
+	return err
+}
+
+func (s *Service) start(ctx context.Context) (*serviceRun, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.latest.isRunning() {
+		return nil, invalid("the service is already running")
+	}
+	if len(s.functions) == 0 {
+		return nil, invalid("the service has nothing to do: register a function with Work, Serve, Lead or Cron first")
+	}
+	if err := firstError(checkRange("Grace", s.Grace, 0, limits.TTLMax), checkRange("Keep", s.Keep, 0, limits.PoolRejoinMax)); err != nil {
+		return nil, err
+	}
+	client, err := Connect(s.Config)
+	if err != nil {
+		return nil, err
+	}
+	r := &serviceRun{client: client, around: s.Around, values: context.WithoutCancel(ctx), ended: make(chan struct{})}
+	r.active, r.requestStop = context.WithCancel(ctx)
+	for subject, function := range s.functions {
+		r.launch(subject, s.declarations[subject], function)
+	}
+	for subject, declaration := range s.declarations {
+		if s.functions[subject] == nil {
+			r.launch(subject, declaration)
+		}
+	}
+	go r.supervise(cmp.Or(s.Grace, defaultGrace), s.Keep)
+	s.latest = r
+	return r, nil
+}
+
+// Stop resigns, hands over the items and lets the tasks finish, all within the grace. The service can then start again.
+//
+// It returns the refusal that has ended the service, if one has. It fails with STILL_WORKING if a function has not
+// returned, which keeps what it holds until it does. So the service's own functions write `go service.Stop()`.
+func (s *Service) Stop() error {
+	r := s.latestRun()
+	if r == nil {
+		return nil
+	}
+	r.requestStop()
+	<-r.ended
+	return r.err()
+}
+
+// Health is nil from the start until the service stops or fails. It stays nil in an outage, which no restart would mend.
+func (s *Service) Health() error {
+	stopped := newError(ErrRejected, "CLIENT_CLOSED", "the service is not running")
+	switch r := s.latestRun(); {
+	case r == nil:
+		return stopped
+	case r.active.Err() != nil:
+		return firstError(r.err(), stopped)
+	}
+	return nil
+}
+
+func (s *Service) latestRun() *serviceRun {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.latest
+}

@@ -1,0 +1,130 @@
+package conclave_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"testing"
+	"time"
+
+	"conclave.example/conclave"
+)
+
+// tests/service takes a service through outages, tuning and a deploy.
+
+func newService(t *testing.T) *conclave.Service {
+	service := &conclave.Service{Config: server.Config(), Grace: time.Minute}
+	service.Config.TTL, service.Config.Timeout = time.Minute, time.Minute
+	t.Cleanup(func() { _ = service.Stop() })
+	return service
+}
+
+func idle[T any](ctx context.Context, _ T) error { <-ctx.Done(); return ctx.Err() }
+
+func TestAServiceStartsAgainAndHasItsHookAroundEachFunction(t *testing.T) {
+	client, service, name, seen := connect(t), newService(t), nameOf(t), make(chan string, 3)
+	type key struct{}
+	service.Around = func(ctx context.Context, job conclave.Job, next func(context.Context) error) error {
+		return next(context.WithValue(ctx, key{}, fmt.Sprint(job.Kind, job.Source[len(name):], string(job.Value))))
+	}
+	tell := func(ctx context.Context) error { seen <- ctx.Value(key{}).(string); return nil }
+	service.Work(name+"-q", func(ctx context.Context, _ *conclave.Task) error { return tell(ctx) }, conclave.WorkOptions{})
+	service.Serve(name+"-p", func(ctx context.Context, _ *conclave.Item) error { return idle(ctx, tell(ctx)) }, conclave.ServeOptions{})
+	service.Lead(name+"-e", func(ctx context.Context, _ *conclave.Held) error { return idle(ctx, tell(ctx)) }, conclave.ElectOptions{})
+	must(client.Put(ctx, name+"-p/item", []byte("2")))
+	for range 2 {
+		must(client.Enqueue(ctx, name+"-q", conclave.NewTask{Value: []byte("1")}))
+		equal(t, service.Start(), nil)
+		fails(t, service.Start(), "INVALID_OPTIONS", conclave.ErrRejected)
+		equal(t, map[string]int{<-seen: 1, <-seen: 1, <-seen: 1}, map[string]int{"task-q1": 1, "item-p2": 1, "term-e": 1})
+		equal(t, service.Health(), nil)
+		equal(t, service.Stop(), nil)
+		fails(t, service.Health(), "CLIENT_CLOSED", conclave.ErrRejected)
+	}
+}
+
+func TestAServicesLeaderComesBackHoweverItFails(t *testing.T) {
+	service, terms := newService(t), make(chan struct{}, 3)
+	for i, fail := range []func() error{
+		func() error { return &conclave.Error{Kind: conclave.ErrRejected} },
+		func() error { panic("the database is gone") },
+		func() error { runtime.Goexit(); return nil },
+	} {
+		var failedAt time.Time
+		service.Lead(fmt.Sprint(nameOf(t), "-", i), func(ctx context.Context, term *conclave.Held) error {
+			if failedAt.IsZero() {
+				failedAt = time.Now()
+				return fail()
+			}
+			equal(t, time.Since(failedAt) >= time.Second, true)
+			terms <- struct{}{}
+			return idle(ctx, term)
+		}, conclave.ElectOptions{})
+	}
+	equal(t, service.Start(), nil)
+	eventually(t, "all lead again", func() bool { return len(terms) == 3 })
+	equal(t, service.Stop(), nil)
+}
+
+func TestARefusalEndsTheWholeService(t *testing.T) {
+	client, service := connect(t), newService(t)
+	must(client.CreatePool(ctx, nameOf(t), 0, conclave.PoolSettings{}))
+	service.Lead(nameOf(t)+"-e", idle, conclave.ElectOptions{})
+	service.Work(nameOf(t), idle, conclave.WorkOptions{})
+	fails(t, service.Run(ctx), "IS_A_POOL", conclave.ErrRejected)
+	fails(t, service.Health(), "IS_A_POOL", conclave.ErrRejected)
+}
+
+func TestABadCronLineEndsACopyThatIsNotTheDeclarer(t *testing.T) {
+	client, service := connect(t), newService(t)
+	must(client.CreateSchedule(ctx, nameOf(t), conclave.ScheduleSettings{Expression: "@yearly", Queue: nameOf(t)}))
+	defer must(client.Campaign(ctx, nameOf(t)+".declarer", conclave.ElectOptions{})).Unlock()
+	service.Cron(nameOf(t), "61 * * * *", idle, conclave.CronOptions{})
+	equal(t, errors.Is(service.Run(ctx), conclave.ErrRejected), true)
+}
+
+func TestAServiceKeepsWhatItDoesNotName(t *testing.T) {
+	client, service, name := connect(t), newService(t), nameOf(t)
+	must(client.CreateSchedule(ctx, name, conclave.ScheduleSettings{Expression: "@daily", Queue: name, TimeZone: "Asia/Tokyo", AllowOverlap: true}))
+	must(client.CreatePool(ctx, name+"-p", 2, conclave.PoolSettings{Delay: conclave.Ptr(time.Second)}))
+	service.Cron(name, "@yearly", func(context.Context, *conclave.Task) error { return nil }, conclave.CronOptions{AllowOverlap: conclave.Ptr(false)})
+	service.DeclarePool(name+"-p", 4, conclave.PoolSettings{Delay: conclave.Ptr(2 * time.Second)})
+	equal(t, service.Start(), nil)
+	eventually(t, "the line is edited", func() bool { return must(client.DescribeSchedule(ctx, name)).Settings.Expression == "@yearly" })
+	eventually(t, "the shards are added", func() bool { return must(client.DescribePool(ctx, name+"-p")).Items == 4 })
+	line := must(client.DescribeSchedule(ctx, name)).Settings
+	equal(t, []any{line.TimeZone, line.AllowOverlap, must(client.DescribePool(ctx, name+"-p")).Delay}, []any{"Asia/Tokyo", false, time.Second})
+	equal(t, service.Stop(), nil)
+}
+
+func TestAStopKeepsToItsGraceAndReleasesNothingThatRuns(t *testing.T) {
+	client, service, name := connect(t), newService(t), nameOf(t)
+	begun, mayEnd := make(chan context.Context, 2), make(chan struct{})
+	hang := func(ctx context.Context) error { begun <- ctx; <-mayEnd; return nil }
+	service.Grace = 300 * time.Millisecond
+	service.Work(name, func(ctx context.Context, _ *conclave.Task) error { return hang(ctx) }, conclave.WorkOptions{})
+	service.Lead(name+"-e", func(ctx context.Context, _ *conclave.Held) error { return hang(ctx) }, conclave.ElectOptions{})
+	must(client.Enqueue(ctx, name, conclave.NewTask{}))
+	equal(t, service.Start(), nil)
+	first, second := <-begun, <-begun
+	fails(t, service.Stop(), "STILL_WORKING", conclave.ErrUnknown)
+	<-first.Done()
+	<-second.Done()
+	equal(t, must(client.DescribeQueue(ctx, name)).Running, 1)
+	equal(t, must(client.Leader(ctx, name+"-e")) != nil, true)
+	close(mayEnd)
+	eventually(t, "both are released", func() bool {
+		return must(client.DescribeQueue(ctx, name)).Waiting == 1 && must(client.Leader(ctx, name+"-e")) == nil
+	})
+	equal(t, collect(client.QueueTasks(ctx, name))[0].Attempts, 0)
+}
+
+func TestAServiceRefusesMistakes(t *testing.T) {
+	service := newService(t)
+	fails(t, service.Start(), "INVALID_OPTIONS", conclave.ErrRejected)
+	service.Work("q", idle, conclave.WorkOptions{AtOnce: -1})
+	fails(t, service.Run(ctx), "INVALID_OPTIONS", conclave.ErrRejected)
+	defer func() { equal(t, recover(), `conclave: the queue "q" is registered twice`) }()
+	service.Cron("q", "@daily", idle, conclave.CronOptions{})
+}

@@ -1,0 +1,211 @@
+package conclave.client;
+
+import static conclave.client.runtime.Clock.now;
+import static conclave.client.runtime.Threads.LOG;
+import static java.lang.System.Logger.Level.ERROR;
+
+import conclave.client.runtime.Clock;
+import conclave.client.runtime.Threads;
+import conclave.client.transport.Settings;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Queue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Function;
+
+/** One run of a service, from a start to its stop. Times are seconds. */
+final class ServiceRun {
+  /** Tasks may finish during this share of the grace. Then they are told to stop, and have the rest of it for that. */
+  private static final double DRAIN_SHARE = 0.8;
+  // A leader that has failed campaigns again after a pause, which doubles while it keeps failing.
+  private static final double LEADER_PAUSE_MIN = 1;
+  private static final double LEADER_PAUSE_MAX = 10;
+  /** The process may end right after a stop, so the log gets this long for its last lines. */
+  private static final double LOG_TIMEOUT = 0.5;
+
+  /** A declaration, or a long call of a client. What it throws ends the service. */
+  interface Step {
+    void take(ServiceRun run) throws InterruptedException;
+
+    default Step andThen(Step next) {
+      return run -> {
+        take(run);
+        next.take(run);
+      };
+    }
+  }
+
+  /** Makes elect() resign and end. */
+  private static final class LeaderFailed extends Exception {
+    private static final long serialVersionUID = 1;
+
+    final double ledFor;
+
+    LeaderFailed(double ledFor) {
+      this.ledFor = ledFor;
+    }
+  }
+
+  final Declarer declarer;
+
+  private final Engine workers;
+  /** Leaders have a client of their own, so that they resign at once while the workers still drain. */
+  private final Engine leaders;
+
+  private final ConclaveService.Around around;
+  private final Queue<Worker> started = new ConcurrentLinkedQueue<>();
+  /** The queue, pool or election for which each thread is at work. */
+  private final Map<Thread, String> working = new ConcurrentHashMap<>();
+
+  private final AtomicReference<RuntimeException> failure = new AtomicReference<>();
+  /** This completes with the time of the request. */
+  private final CompletableFuture<Double> stopRequested = new CompletableFuture<>();
+  private final CompletableFuture<Void> ended = new CompletableFuture<>();
+
+  ServiceRun(Settings settings, ConclaveService.Around around, Duration grace, long keepMillis) {
+    this.around = around;
+    workers = new Engine(settings);
+    leaders = new Engine(settings);
+    declarer = new Declarer(leaders);
+    Runnable supervise = () -> supervise(Clock.seconds(grace), keepMillis);
+    Thread supervisor = new Thread(() -> Threads.outlastFullHeap(supervise), "conclave-service");
+    supervisor.setDaemon(false);
+    supervisor.start();
+  }
+
+  boolean isStopping() {
+    return stopRequested.isDone();
+  }
+
+  boolean hasEnded() {
+    return ended.isDone();
+  }
+
+  Optional<RuntimeException> failure() {
+    return Optional.ofNullable(failure.get());
+  }
+
+  void requestStop() {
+    stopRequested.complete(now());
+  }
+
+  void stop() {
+    requestStop();
+    if (!working.containsKey(Thread.currentThread())) {
+      ended.join();
+    }
+  }
+
+  void awaitEnd() {
+    try {
+      Threads.await(ended, Clock.NEVER);
+    } catch (InterruptedException interrupt) {
+      stop();
+      Thread.currentThread().interrupt();
+    }
+  }
+
+  // ---- Steps ----
+
+  void launch(String subject, Step step) {
+    workers.threads.start(() -> {
+      try {
+        step.take(this);
+      } catch (InterruptedException | RuntimeException | Error error) {
+        if (!isStopping()) {
+          try {
+            failure.compareAndSet(null, error instanceof RuntimeException own ? own : new CompletionException(error));
+            LOG.log(ERROR, "Conclave: the service ends, because it cannot go on with " + subject + ": " + error);
+          } finally {
+            requestStop();
+          }
+        }
+      }
+    });
+  }
+
+  <G extends Guard> Work<G, Exception> wrap(String source, Work<? super G, Exception> work) {
+    return guard -> {
+      working.put(Thread.currentThread(), source);
+      try {
+        around.run(guard, () -> work.run(guard));
+      } finally {
+        working.remove(Thread.currentThread());
+      }
+    };
+  }
+
+  void await(Function<ConclaveClient, Worker> start) throws InterruptedException {
+    Worker worker;
+    synchronized (this) {
+      worker = start.apply(new ConclaveClient(workers));
+      started.add(worker);
+    }
+    worker.await();
+    if (!isStopping()) {
+      throw new IllegalStateException("the worker has ended, because its executor was shut down");
+    }
+  }
+
+  void lead(String election, ElectionOptions options, Work<Term, Exception> work) {
+    for (double pause = 0; !Threads.awaitUninterruptibly(stopRequested, now() + pause); ) {
+      try {
+        Candidacy.elect(leaders, election, options, term -> leadFor(term, work));
+      } catch (LeaderFailed failed) {
+        pause = pause == 0 || failed.ledFor > LEADER_PAUSE_MAX ? LEADER_PAUSE_MIN : Math.min(2 * pause, LEADER_PAUSE_MAX);
+      } catch (InterruptedException | OutOfMemoryError passing) {
+        // Only the work can have left this interrupt behind.
+        pause = LEADER_PAUSE_MIN;
+      }
+    }
+  }
+
+  private static void leadFor(Term term, Work<Term, Exception> work) throws LeaderFailed {
+    double begunAt = now();
+    try {
+      work.run(term);
+    } catch (Throwable thrown) {
+      if (!term.grant.explains(thrown)) {
+        LOG.log(ERROR, "Conclave: the leader of '" + term.name() + "' has failed, so it resigns and campaigns again", thrown);
+        throw new LeaderFailed(now() - begunAt);
+      }
+    }
+  }
+
+  // ---- The stop ----
+
+  /** This is repeated if the heap is too full for it. */
+  private void supervise(double grace, long keepMillis) {
+    double begunAt = stopRequested.join();
+    leaders.close();
+    synchronized (this) {
+      // A worker that is not listed by now takes no task.
+      workers.drain(keepMillis);
+    }
+    started.forEach(worker -> Threads.awaitUninterruptibly(worker.whenEnded(), begunAt + grace * DRAIN_SHARE));
+    workers.close();
+    if (!Threads.awaitUninterruptibly(CompletableFuture.allOf(workers.finished, leaders.finished), begunAt + grace)) {
+      reportLateWork(grace);
+    }
+    double deadline = now() + LOG_TIMEOUT;
+    Threads.uninterruptibly(() -> LOG.flush(deadline));
+    ended.complete(null);
+  }
+
+  /** Says nothing if only the cluster is late, because the sessions then expire. */
+  private void reportLateWork(double grace) {
+    List<String> late = working.values().stream().distinct().sorted().toList();
+    if (!late.isEmpty()) {
+      String message = "the grace of " + grace + " s is over, and the work on " + late
+          + " has not ended. What it holds is released when it ends, or expires after the process";
+      failure.compareAndSet(null, new UnknownOutcomeException("STILL_WORKING", message));
+      LOG.log(ERROR, "Conclave: " + message);
+    }
+  }
+}

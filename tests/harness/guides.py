@@ -1,0 +1,21 @@
+"""Checks the service with which the guides for Go and Java begin."""
+import os
+import signal
+from collections.abc import Sequence
+
+from harness.calls import call, encoded
+from harness.child import Child
+
+
+def check_mailer(command: Sequence[object], endpoint: str) -> None:
+    """One signal lets the task finish, and a second ends the process."""
+    for name, signals, codes in ("ann", [signal.SIGTERM], [0]), ("bob", [signal.SIGTERM, signal.SIGINT], [130, 143]):
+        call(endpoint, "/v3/kv/put", key=encoded(f"emails/{name}"), value=encoded(name))
+        # A shell's background job ignores SIGINT, and a JVM leaves it at that.
+        with Child(["env", "--default-signal=INT", *command], env=os.environ | {"CONCLAVE_ENDPOINTS": endpoint}) as mailer:
+            mailer.wait_for(f"sending {name}")
+            for number in signals:
+                mailer.signal(number)
+            assert mailer.wait() in codes, mailer.output()
+            is_done = "kvs" not in call(endpoint, "/v3/kv/range", key=encoded(f"emails/{name}"))
+            assert ("sent" in mailer.lines) == is_done == (len(signals) == 1), mailer.output()
