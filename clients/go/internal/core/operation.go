@@ -46,6 +46,8 @@ type Claim struct {
 	Body     any
 	Name     Name
 	Deadline clock.Instant
+	// Until the claim is known to wait for another one, it lasts at least this long.
+	AnswerBy clock.Instant
 	IsTry    bool
 	MayWait  bool // The server may keep the request unanswered until the name is free.
 }
@@ -83,6 +85,7 @@ type Operation struct {
 	revision     int64
 	early        []wire.SessionResponse // notifications that have overtaken the answer
 	deadline     clock.Instant
+	waitUntil    clock.Instant // the deadline once it waits for another claim
 	cancelledAs  Outcome
 	cancelReason string
 }
@@ -90,13 +93,16 @@ type Operation struct {
 // GivesBack reports whether abandoning the operation would block others for as long as the session lives.
 func (r Request) GivesBack() bool {
 	switch r.Kind {
-	case "cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed":
+	case "cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed", "postpone":
 		return true
 	}
 	return false
 }
 
 func (op *Operation) isRetriedAfter(reason string) bool {
+	if op.Kind == "postpone" && reason == "NOT_YET" {
+		return false // The worker gives the task back in another way.
+	}
 	return reasons.IsTransient(reason) || op.GivesBack() && !reasons.IsNothingToGiveBack(reason)
 }
 

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -22,6 +23,15 @@ func (r *Refusal) Error() string { return r.Message }
 
 // IsServerTrouble reports whether another server may be able to handle the request.
 func (r *Refusal) IsServerTrouble() bool { return reasons.IsServerTrouble(r.Reason) }
+
+// WaitsOut reports whether the reason is that of a proxy's error page that may pass. Until an endpoint has worked, it
+// points to a wrong setting.
+func (c *Cluster) WaitsOut(reason string) bool {
+	// A page has no code, or none of gRPC's. A request that is too large for the proxy will always be.
+	kind, number, _ := strings.Cut(reason, "_")
+	code, _ := strconv.Atoi(number)
+	return c.hasWorked.Load() && (kind == "HTTP" && code != 413 || kind == "GRPC" && (code < 1 || code > 16))
+}
 
 // AnswerTooLarge is the reason for a request that was applied.
 const AnswerTooLarge = "APPLIED_BUT_ANSWER_TOO_LARGE"
@@ -69,7 +79,7 @@ func describe(err error) string {
 }
 
 // These came with feature level 6 or later. A server that lacks them keeps the cluster below it, so no other one would help.
-var newerPaths = map[string]bool{"/v1/pool/update": true, "/v1/pool/retry": true, "/v1/queue/enqueue_many": true,
+var newerPaths = map[string]bool{"/v1/pool/update": true, "/v1/pool/retry": true, "/v1/queue/enqueue_many": true, "/v1/queue/postpone": true,
 	"/v1/queue/create": true, "/v1/queue/update": true, "/v1/queue/task": true, "/v1/queue/cancel": true, "/v1/queue/purge": true,
 	"/v1/pool/tune": true}
 
