@@ -72,9 +72,9 @@ type ItemDescription struct {
 	FreeIn     time.Duration // how much longer it is held back, delayed or kept
 }
 
-// CreatePool declares a pool, and reports whether it is new. It fails with POOL_DIFFERS if the pool has other settings.
-// It also creates the missing ones of a number of shards: 16 shards are the items 00 to 15. It fails with POOL_DIFFERS
-// too if the pool has shards whose names have another number of digits.
+// CreatePool declares a pool, and reports whether it is new. It fails with POOL_DIFFERS if a setting that is not zero
+// here differs. It also creates the missing ones of a number of shards: 16 shards are the items 00 to 15, or 0 to 15
+// in a pool that began with up to ten.
 func (c *Client) CreatePool(ctx context.Context, pool string, shards int, settings PoolSettings) (isNew bool, err error) {
 	fields, err := settings.fields()
 	if err := firstError(err, checkRange("the number of shards", shards, 0, limits.ShardsMax)); err != nil {
@@ -84,12 +84,12 @@ func (c *Client) CreatePool(ctx context.Context, pool string, shards int, settin
 	err = c.ask(ctx, "pool/create", idempotent, wire.Fields{"name": pool, "settings": fields}, &answer)
 	digits := len(strconv.Itoa(shards - 1))
 	for first := 0; first < shards && err == nil; first += shardsPerTxn {
+		if first == 0 {
+			digits, err = c.createFirstShard(ctx, pool, digits)
+		}
 		var keys []string
 		for shard := first; shard < min(first+shardsPerTxn, shards); shard++ {
 			keys = append(keys, fmt.Sprintf("%s/%0*d", pool, digits, shard))
-		}
-		if first == 0 {
-			err = c.createFirstShard(ctx, pool, digits)
 		}
 		if err == nil {
 			err = c.createMissing(ctx, keys)
@@ -102,8 +102,8 @@ func (c *Client) CreatePool(ctx context.Context, pool string, shards int, settin
 	return err == nil && !answer.Existed, err
 }
 
-// createFirstShard fixes the length of all names, because shards 0 and 00 would be two items with two owners.
-func (c *Client) createFirstShard(ctx context.Context, pool string, digits int) error {
+// createFirstShard fixes and returns the least length of all names, because shards 0 and 00 would be two items.
+func (c *Client) createFirstShard(ctx context.Context, pool string, digits int) (int, error) {
 	var txn Txn
 	for length := 1; length <= len(strconv.Itoa(limits.ShardsMax-1)); length++ {
 		key := fmt.Sprintf("%s/%0*d", pool, length, 0)
@@ -113,16 +113,15 @@ func (c *Client) createFirstShard(ctx context.Context, pool string, digits int) 
 	for {
 		found, err := c.Txn(ctx, Txn{Get: txn.Get})
 		if err != nil || found.Read[digits-1] != nil {
-			return err
+			return digits, err
 		}
 		for i, other := range found.Read {
 			if other != nil {
-				return newError(ErrRejected, "POOL_DIFFERS",
-					"the pool has the shard %s, and that many shards would add %s beside it", txn.Get[i], own)
+				return i + 1, nil
 			}
 		}
 		if _, err := c.Txn(ctx, Txn{When: txn.When, Put: map[string][]byte{own: nil}}); err != nil {
-			return err
+			return digits, err
 		}
 	}
 }

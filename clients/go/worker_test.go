@@ -115,18 +115,18 @@ func TestSchedulesEnqueueOncePerPeriod(t *testing.T) {
 	}
 }
 
-func TestANumberOfShardsWithOtherDigitsIsRefused(t *testing.T) {
+func TestShardsKeepTheirNamesWhenAPoolGrows(t *testing.T) {
 	client, pool := connect(t), nameOf(t)
 	must(client.CreatePool(ctx, pool, 8, conclave.PoolSettings{}))
 	must(client.CreatePool(ctx, pool, 10, conclave.PoolSettings{}))
-	fails(t, errorOf(client.CreatePool(ctx, pool, 16, conclave.PoolSettings{})), "POOL_DIFFERS", conclave.ErrRejected)
-	eventually(t, "ten items", func() bool { return len(collect(client.PoolItems(ctx, pool, false))) == 10 })
+	must(client.CreatePool(ctx, pool, 16, conclave.PoolSettings{}))
+	eventually(t, "sixteen items", func() bool { return len(collect(client.PoolItems(ctx, pool, false))) == 16 })
 }
 
 func TestAdministrationOfPools(t *testing.T) {
 	client, pool := connect(t), nameOf(t)
 	equal(t, must(client.CreatePool(ctx, pool, 1001, conclave.PoolSettings{Delay: conclave.Ptr(time.Second)})), true)
-	fails(t, errorOf(client.CreatePool(ctx, pool, 0, conclave.PoolSettings{})), "POOL_DIFFERS", conclave.ErrRejected)
+	fails(t, errorOf(client.CreatePool(ctx, pool, 0, conclave.PoolSettings{Delay: conclave.Ptr(time.Minute)})), "POOL_DIFFERS", conclave.ErrRejected)
 	equal(t, client.UpdatePool(ctx, pool, conclave.PoolSettings{Rejoin: conclave.Ptr(time.Minute)}), nil)
 	eventually(t, "all items", func() bool { return must(client.DescribePool(ctx, pool)).Unserved["NO_WORKERS"] == 1001 })
 	described, items := must(client.DescribePool(ctx, pool)), collect(client.PoolItems(ctx, pool, false))

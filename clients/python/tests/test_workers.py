@@ -185,15 +185,14 @@ def test_mistakes_are_named(site, client):
     assert site.sessions() == []
 
 
-def test_a_number_of_shards_with_other_digits_is_refused(client):
+def test_shards_keep_their_names_when_a_pool_grows(client):
     client.create_pool("p", shards=8)
     client.create_pool("p", shards=10)
-    with raises(conclave.Rejected, "POOL_DIFFERS", match="p/0, .* p/00 "):
-        client.create_pool("p", shards=16)
-    assert client.get("p/9") and not client.get("p/00") and not client.get("p/15")
+    client.create_pool("p", shards=16)
+    assert client.get("p/9") and not client.get("p/00") and client.get("p/15")
     # An earlier release may have left both.
     client.put("p/00", "")
-    assert not client.create_pool("p", shards=16) and client.get("p/15")
+    assert not client.create_pool("p", shards=16) and client.get("p/07")
 
 
 def test_pools_are_administered(client):

@@ -127,33 +127,31 @@ def _pool_settings(delay: float | None, rejoin: float | None) -> Message:
 async def create_pool(engine: Engine, pool: str, *, shards: int = 0, delay: float = 0, rejoin: float = 0) -> bool:
     """Declares a pool, and returns whether it is new. 16 shards are the items 00 to 15, and those that are missing are created.
 
-    Raises Rejected (POOL_DIFFERS) if a setting that is not zero here differs, or the shards' names have another number of digits.
+    In a pool that began with up to ten they are 0 to 15. Raises Rejected (POOL_DIFFERS) if a setting that is not zero here differs.
     """
     digits = len(str(checked_count("shards", shards, _limits.SHARDS_MAX, least=0) - 1))
     created = await _set(engine, "pool/create", {"name": checked_name(pool), "settings": _pool_settings(delay, rejoin)})
     for first in range(0, shards, SHARDS_PER_TRANSACTION):
-        keys = [f"{pool}/{shard:0{digits}}" for shard in range(first, min(first + SHARDS_PER_TRANSACTION, shards))]
         try:
             if first == 0:
-                await _create_first_shard(engine, pool, digits)
+                digits = await _create_first_shard(engine, pool, digits)
+            keys = [f"{pool}/{shard:0{digits}}" for shard in range(first, min(first + SHARDS_PER_TRANSACTION, shards))]
             await _create_missing(engine, keys)
         except NotApplied as error:
             raise Unknown(error.reason, f"the pool exists, but shards are missing until it is created again: {error.message}") from None
     return not created.get("existed")
 
 
-async def _create_first_shard(engine: Engine, pool: str, digits: int) -> None:
-    # Shards 0 and 00 would be two items with two owners, so the first shard fixes the length of all names.
+async def _create_first_shard(engine: Engine, pool: str, digits: int) -> int:
+    # Shards 0 and 00 would be two items with two owners, so the first shard fixes the least length of all names, which this returns.
     keys = [f"{pool}/{'0' * length}" for length in range(1, len(str(_limits.SHARDS_MAX - 1)) + 1)]
     own = keys[digits - 1]
     while True:
         found = [key for key, item in zip(keys, (await Transaction(get=keys).commit(engine)).read, strict=True) if item]
-        if own in found:
-            return
         if found:
-            raise Rejected("POOL_DIFFERS", f"the pool has the shard {found[0]}, and that many shards would add {own} beside it")
+            return digits if own in found else keys.index(found[0]) + 1
         if await Transaction(when=dict.fromkeys(keys), put={own: b""}).commit(engine):
-            return
+            return digits
 
 
 async def _create_missing(engine: Engine, keys: list[str]) -> None:

@@ -110,8 +110,8 @@ public final class Pools {
   }
 
   /**
-   * Declares a pool, and returns whether it is new. 16 shards are the items 00 to 15, and those that are missing are created. It is
-   * rejected with POOL_DIFFERS if the pool has other settings, or shards whose names have another number of digits.
+   * Declares a pool, and returns whether it is new. 16 shards are the items 00 to 15, or 0 to 15 in a pool that began with up to ten.
+   * Those that are missing are created. It is rejected with POOL_DIFFERS if a setting that is not zero here differs.
    */
   public boolean create(String pool, int shards, Settings settings) {
     int digits = Integer.toString(Checks.count("shards", shards, 0, Limits.SHARDS_MAX) - 1).length();
@@ -119,10 +119,11 @@ public final class Pools {
     for (int first = 0; first < shards; first += SHARDS_PER_TRANSACTION) {
       try {
         if (first == 0) {
-          createFirstShard(pool, digits);
+          digits = createFirstShard(pool, digits);
         }
+        int least = digits;
         createMissing(IntStream.range(first, Math.min(first + SHARDS_PER_TRANSACTION, shards)).mapToObj(Integer::toString)
-            .map(shard -> pool + "/" + "0".repeat(digits - shard.length()) + shard).toList());
+            .map(shard -> pool + "/" + "0".repeat(Math.max(0, least - shard.length())) + shard).toList());
       } catch (NotAppliedException error) {
         throw new UnknownOutcomeException(
             error.reason(), "the pool exists, but shards are missing until it is created again: " + error.detail());
@@ -131,8 +132,8 @@ public final class Pools {
     return !created.flag("existed");
   }
 
-  /** Shards 0 and 00 would be two items with two owners, so the first shard fixes the length of all names. */
-  private void createFirstShard(String pool, int digits) {
+  /** Shards 0 and 00 would be two items with two owners, so the first shard fixes the least length of all names. Returns that. */
+  private int createFirstShard(String pool, int digits) {
     List<String> keys = IntStream.rangeClosed(1, Integer.toString(Limits.SHARDS_MAX - 1).length())
         .mapToObj(length -> pool + "/" + "0".repeat(length)).toList();
     String own = keys.get(digits - 1);
@@ -141,13 +142,12 @@ public final class Pools {
       keys.forEach(read::get);
       List<Optional<KeyValue>> found = read.commit().read();
       if (found.get(digits - 1).isPresent()) {
-        return;
+        return digits;
       }
       Txn write = new Txn(calls.engine());
       for (int i = 0; i < keys.size(); i++) {
         if (found.get(i).isPresent()) {
-          throw new RejectedException(
-              "POOL_DIFFERS", "the pool has the shard " + keys.get(i) + ", and that many shards would add " + own + " beside it");
+          return i + 1;
         }
         write.ifAbsent(keys.get(i));
       }

@@ -149,11 +149,11 @@ class WorkersTest {
   }
 
   @Test
-  void aNumberOfShardsWithOtherDigitsIsRefused(ConclaveClient client) {
+  void shardsKeepTheirNamesWhenAPoolGrows(ConclaveClient client) {
     client.pools().create("grown", 8, Pools.Settings.none());
     client.pools().create("grown", 10, Pools.Settings.none());
-    assertFails(RejectedException.class, "POOL_DIFFERS", () -> client.pools().create("grown", 16, Pools.Settings.none()));
-    assertTrue(client.get("grown/9").isPresent() && client.get("grown/00").isEmpty() && client.get("grown/15").isEmpty());
+    client.pools().create("grown", 16, Pools.Settings.none());
+    assertTrue(client.get("grown/9").isPresent() && client.get("grown/00").isEmpty() && client.get("grown/15").isPresent());
   }
 
   @Test
