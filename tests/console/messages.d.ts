@@ -97,6 +97,7 @@ interface Task {
 interface TaskList extends Paged { tasks?: Task[] }
 interface Queue extends Named {
   waiting?: string; running?: string; later?: string; dead?: string; workers?: string; oldest_ms?: string; set_aside?: WorkerTrouble[];
+  wait_message?: string;
   settings?: {
     attempts?: number; backoff_ms?: string; backoff_max_ms?: string; running_max?: number; starts_per_second?: number;
     running_per_key_max?: number; unique_for_ms?: string; paused?: boolean;

@@ -401,7 +401,10 @@ pageTest('a queue names the workers that are set aside', async (page) => {
     const { token } = await runningOn(MARKUP, task);
     await bad.call('/v1/queue/failed', { failed: { queue, task, token, error: 'broken', retry_after_ms: 3_600_000 } });
   }
+  await cluster.call('/v1/queue/update', { name: queue, settings: { running_max: 1 } });
+  await bad.enqueue(queue, 'waiting');
   await open(page, `#/queues?name=${queue}`);
+  await page.getByText('Tasks wait beside free places: the queue is at its limit of running tasks.').waitFor();
   await expectRows(tableAfter(page, 'Workers set aside'), ['Worker', 'Attempts failed in a row', 'Last task'],
     [[MARKUP, '5', `${MARKUP}4`]]);
   assert.equal(await page.locator('main img').count(), 0);

@@ -107,11 +107,15 @@ void Planner::record_owner_loss(Instant now, Entry& entry, const Item& before, c
     failures_.on_failure(now, member->who(), entry.first);
   }
   review_workers();
+  // A second or third worker gets a held-back item at once. Without a wait, its failure is no reason for a longer one.
+  const bool has_skipped_wait = history.early_owner_losses >= kEarlyOwnerLossesMax && is_other_item &&
+                                history.failed_on.size() < kEarlyOwnerLossesMax;
   if (history.failed_on.size() == kEarlyOwnerLossesMax) history.failed_on.erase(history.failed_on.begin());
   history.failed_on.push_back(member->lease);
 
   if (is_spared) return;
-  if (++history.early_owner_losses < kEarlyOwnerLossesMax) return;
+  if (!has_skipped_wait) ++history.early_owner_losses;
+  if (history.early_owner_losses < kEarlyOwnerLossesMax) return;
   REACHED(pool_item_held_back);
   const uint32_t doublings = history.early_owner_losses - kEarlyOwnerLossesMax;
   Duration backoff = crash_loop_backoff(doublings);

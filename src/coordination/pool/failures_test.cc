@@ -183,7 +183,9 @@ TEST_F(PoolFailuresTest, AWorkerThatCrashesAgainAndAgainIsKnownByItsName) {
   worker("flapping", 13);
   run_for(5s);
   EXPECT_EQ(set_aside(), "flapping");
-  EXPECT_EQ(count("flapping"), 1U);
+  EXPECT_EQ(count("flapping"), 0U);
+  run_for(2min);
+  EXPECT_EQ(count("flapping"), 1U) << "a probe comes after ten rests";
 }
 
 TEST_F(PoolFailuresTest, AnOutageExcusesOnlyTheItemsThatWereRunning) {

@@ -505,7 +505,7 @@ TEST_F(BusyPoolsTest, ARecallAndItsReturnInOneTurnAreNoFailure) {
   apply(returns);
   backend_.coordinator().set_leading(Term(1));
   backend_.settle();
-  EXPECT_EQ(std::ranges::count_if(items, [&](const std::string& item) { return owner_of(item) == "w1 on 1"; }), 3);
+  EXPECT_EQ(std::ranges::count_if(items, [&](const std::string& item) { return owner_of(item) == "w2 w1 on 2"; }), 3);
 }
 
 TEST_F(BusyPoolsTest, GrantsAndFailuresInOneTurnAllCount) {

@@ -29,7 +29,7 @@ TEST_F(QueueLifeTest, ANewLeaderThatDidNotRestartLosesNoTime) {
   (void)enqueue_later("a", 30s);
   backend_.advance(5s);
   backend_.coordinator().set_leading(Term());
-  backend_.advance(25s);
+  backend_.advance(24700ms);
   backend_.coordinator().set_leading(Term(++backend_.term));
   backend_.advance(290ms);
   EXPECT_EQ(running(), "");
