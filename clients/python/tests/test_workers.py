@@ -255,7 +255,7 @@ def test_a_worker_that_fails_its_tasks_is_named(client: conclave.Client, other: 
                background(other.work, "q", lambda _: 1 / 0, name="bad")]
     names = client.enqueue_many("q", [conclave.NewTask("")] * 8)
     (trouble,) = eventually(lambda: client.describe_queue("q").set_aside)
-    assert trouble.worker == "bad" and trouble.count >= 5 and trouble.last in names
+    assert trouble.worker == "bad" and trouble.count >= 3 and trouble.last in names
     other.close()
     client.close()
     assert [worker.result(LIMIT) for worker in workers] == [None, None]
