@@ -92,6 +92,8 @@ class Obstacles(IsolatedScenario):
         for command, name, event in (("watch", "watched", "view"), ("observe", "observed", "leader"), ("watch_keys", "key", "watching")):
             driver.do(command, name=name)
             driver.expect(event)
+        self.put("key", "old")
+        driver.expect("change")
 
     def check_watches(self, driver: Driver) -> None:
         other = self.driver()
@@ -100,7 +102,7 @@ class Obstacles(IsolatedScenario):
         self.put("key", "new")
         self.assertEqual(driver.expect("view", 2)["members"], {"m": "here"})
         wait_until("it sees the leader", lambda: driver.events("leader")[-1]["value"] == "leads")
-        self.assertEqual(driver.expect("change")["value"], "new")
+        self.assertEqual(driver.expect("change", 2)["value"], "new")
         other.expect("joined")
         other.unlock()
 
@@ -112,13 +114,13 @@ class Obstacles(IsolatedScenario):
         for page in PAGES:
             proxy.show(page)
             wait_until(lambda: f"it keeps trying: {driver.lines[-5:]}", lambda: proxy.shown >= 30)
+            if language() != "C++":  # It has no log.
+                wait_until("the first page is logged", lambda: any("Forbidden" in line for line in driver.lines))
         proxy.show(None)
         self.check_watches(driver)
         self.put("queue/task", "done")
         driver.expect("ended", name="queue/task")
         self.assertEqual((len(driver.events("ended")), driver.events("failed")), (1, []))
-        if language() != "C++":  # It has no log.
-            wait_until("the page is logged", lambda: any("Forbidden" in line for line in driver.lines))
         driver.unlock()
 
     def test_a_candidate_and_a_worker_that_need_a_new_session_wait_out_error_pages(self) -> None:
@@ -145,10 +147,10 @@ class Obstacles(IsolatedScenario):
         ways = [self.enterContext(Vanishing(self.cluster.servers, b"watched")) for _ in range(2)]
         driver = self.driver(endpoints=",".join(way.endpoint for way in ways), timeout=timeout)
         self.start_watches(driver)
-        before = wait_until("the watch of keys has its stream", lambda: opened()[-1] and opened())
+        before = opened()
         time.sleep(timeout + 0.5)
         self.assertEqual(opened(), before)
-        self.assertEqual([len(driver.events(event)) for event in ("view", "leader", "change")], [1, 1, 0])
+        self.assertEqual([len(driver.events(event)) for event in ("view", "leader", "change")], [1, 1, 1])
         for way in ways:
             way.forget()
         self.check_watches(driver)
