@@ -58,7 +58,7 @@ std::string describe_unserved(v1::Unserved why) {
     case v1::NO_WORKERS:
       return "no worker serves the pool";
     case v1::NO_ROOM:
-      return "all workers are full";
+      return "all workers are full or unavailable";
     case v1::DELAYED:
       return "waiting for the pool's delay";
     case v1::KEPT:

@@ -138,7 +138,7 @@ class Nouns(Shell):
         self.assertEqual(self.json("groups", "web/")["members"][0]["value"], "10.0.0.1")
         wait_until("two items are owned", lambda: self.json("pools")["pools"][0]["unowned"] == "1")
         self.assertEqual(sorted((each["worker"], each["state"]) for each in self.json("pools", "shards")["items"]),
-                         [("", "all workers are full"), ("w2", "owned"), ("w2", "owned")])
+                         [("", "all workers are full or unavailable"), ("w2", "owned"), ("w2", "owned")])
         self.assertIn("have room for 0 of 3 items", self.refusal("pool", "drain", "shards", "w2", code=0))
         self.assertEqual([(each["task"], each["state"], each["worker"]) for each in self.json("queues", "emails")["tasks"]],
                          [("a", "running", "w3"), ("b", "waiting", "")])

@@ -34,6 +34,7 @@ void BlameCheck::on_step(const Step& step) {
     // What happens to a worker of an earlier version says nothing about this one.
     if (task == tasks.end() || task->second.mod_revision > owner.token) continue;
     attempts_[name].has_run = true;
+    attempts_[name].was_postponed |= step.request != nullptr && step.request->has_postpone();
     if (const auto ended = step.ended_leases.find(owner.lease); ended != step.ended_leases.end() && ended->second) {
       on_lost(step, name, owner);
     } else if (step.reported_token(name) != 0 && step.request->has_failed()) {

@@ -25,6 +25,7 @@ class BlameCheck {
     uint32_t losses_alone = 0;  // the lost sessions that may have been counted
     uint32_t losses_in_company = 0;
     bool has_run = false;
+    bool was_postponed = false;
     // The term in which the task was lost right after an outage. Only that term's leader is sure to excuse it.
     std::optional<Instant> excused_in_term;
     [[nodiscard]] uint32_t possible() const { return failures + losses_alone; }

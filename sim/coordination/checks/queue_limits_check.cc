@@ -90,6 +90,7 @@ void QueueLimitsCheck::check_order(const Name& name, const QueueHistory::Task& t
     const auto elder = history_.tasks().find(other);
     if (since > known_to_leader || elder == history_.tasks().end() || history_.owners().contains(other)) continue;
     if (per_key != 1 && (may_be_suspect(name) || may_be_suspect(other) || may_pass_over(lease, other))) continue;
+    if (per_key != 1 && blame_.attempts_of(other).was_postponed) continue;
     if (!is_older(other, elder->second, name, task)) continue;
     history_.report(name, fmt::format("was handed out before {}, which is older", other.second));
   }

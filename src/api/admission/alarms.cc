@@ -101,9 +101,13 @@ ErrorId Alarms::refusal_of(const keyspace::Keyspace& keyspace, const Classificat
       command.is_completion() ? completion_share_of(kCoordinationReserveBytes) : reserve_for(quota_class);
   // As in etcd, a client's alarm stops all puts of data. A server's alarm only reports, so deleting makes room at once.
   const bool is_stopped = command.adds() && quota_class == QuotaClass::kData && is_stopped_by_client();
-  const int64_t wanted = growth.bytes + command.credits_in_flight().lost_bytes() + account_->pending.stored_bytes;
+  const int64_t wanted = growth.bytes + command.credits_in_flight().lost_bytes();
   if (!is_stopped && (growth.bytes <= 0 || fits_quota(keyspace, static_cast<size_t>(wanted), reserve))) {
-    if (growth.bytes > 0) charge.growth.emplace_back(account_, keyspace::Usage{.stored_bytes = growth.bytes});
+    if (growth.bytes <= 0) return ErrorId::kNone;
+    // The writes in flight may fail or replace each other, so they are no evidence that the quota is used up.
+    if (!fits_quota(keyspace, static_cast<size_t>(wanted + account_->pending.stored_bytes), reserve))
+      return ErrorId::kTooManyRequests;
+    charge.growth.emplace_back(account_, keyspace::Usage{.stored_bytes = growth.bytes});
     return ErrorId::kNone;
   }
   REACHED(quota_refused);

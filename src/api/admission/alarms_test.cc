@@ -111,6 +111,19 @@ class AlarmsTest : public ::testing::Test {
   std::string full_;  // the key that did not fit
 };
 
+TEST_F(AlarmsTest, ABurstThatMayNotFitIsToldToTryAgainAndRaisesNoAlarm) {
+  ASSERT_EQ(set_quota(kQuotaBytesMin), "OK");
+  etcdserverpb::PutRequest request;
+  request.set_key("same");
+  request.set_value(std::string(600'000, 'v'));
+  const std::array calls{cluster_.open("/etcdserverpb.KV/Put"), cluster_.open("/etcdserverpb.KV/Put")};
+  for (const auto& call : calls) call->send_request(request);
+  cluster_.settle();
+  EXPECT_EQ(calls[0]->outcome() + ", " + calls[1]->outcome(), "OK, 8 etcdserver: too many requests");
+  EXPECT_EQ(alarms(), "");
+  EXPECT_EQ(put("same", 600'000), "OK");
+}
+
 TEST_F(AlarmsTest, WhatGoesBeyondTheQuotaIsRefusedAndAnAlarmRaised) {
   fill(2);
   EXPECT_EQ(alarms(), "2:NOSPACE") << "at once, and of the server that refused it";

@@ -20,7 +20,11 @@ const Backlog::Task* Backlog::first_of(const Line& line, Kind kind) {
   return std::get<Kind>(*first) == kind ? &std::get<Task>(*first) : nullptr;
 }
 
-Backlog::Waiting::const_iterator Backlog::find_in(const Line& line, const Task& task) {
+Backlog::Waiting::const_iterator Backlog::find_in(const Line& line, const Task& wanted) const {
+  std::optional<Task> moved;
+  if (const auto found = postponed_.find(wanted.name); found != postponed_.end())
+    moved = {.created = found->second, .name = wanted.name};
+  const Task& task = moved ? *moved : wanted;
   for (uint8_t number = 0; number < kKindCount && !line.waiting.empty(); ++number) {
     const auto kind = static_cast<Kind>(number);
     if (std::get<Kind>(*line.waiting.rbegin()) < kind) break;
@@ -69,30 +73,34 @@ bool Backlog::has_next() const {
   return !std::ranges::all_of(turns_, &Turns::empty);
 }
 
-void Backlog::add(const Task& task, Kind kind, uint32_t runs_among_max) {
+void Backlog::add(Task task, Kind kind, uint32_t runs_among_max, Revision postponed_at) {
   const auto at = find_or_add_line(line_key_of(task.name));
   Line& line = at->second;
   line.retrying.erase(task);
   // The task is usually the newest, so it needs no search, and the end is a good insertion hint.
-  const bool is_newest = !line.waiting.empty() && std::get<Kind>(*line.waiting.rbegin()) == Kind::kFresh &&
+  const bool is_newest = postponed_.empty() && !line.waiting.empty() &&
+                         std::get<Kind>(*line.waiting.rbegin()) == Kind::kFresh &&
                          std::get<Task>(*line.waiting.rbegin()) < task;
   if (const auto known = is_newest ? line.waiting.end() : find_in(line, task); known != line.waiting.end())
     erase_waiting(line, known);
-  const Task& added = std::get<Task>(*line.waiting.emplace_hint(line.waiting.end(), kind, task));
+  if (running_per_key_max_ == 1) {
+    line.last_start = std::max(line.last_start, postponed_at);
+  } else if (postponed_at != Revision()) {
+    task.created = postponed_[task.name] = postponed_at;
+  }
+  const Task& added = std::get<Task>(*line.waiting.emplace_hint(line.waiting.end(), kind, std::move(task)));
   if (kind == Kind::kRetry) retries_[{added.ready_at, added.created, added.name}] = &added;
   ++size_;
-  ++ready_counts_[task.ready_at];
-  if (runs_among_max > 0) {
-    suspects_[task] = runs_among_max;
-  } else {
-    suspects_.erase(task);
-  }
+  ++ready_counts_[added.ready_at];
+  if (runs_among_max > 0) suspects_[added] = runs_among_max;
   refile(at);
 }
 
 void Backlog::erase_waiting(Line& line, Waiting::const_iterator task) {
   const auto& [kind, erased] = *task;
   if (kind == Kind::kRetry) retries_.erase({erased.ready_at, erased.created, erased.name});
+  suspects_.erase(erased);
+  postponed_.erase(erased.name);
   const auto count = ready_counts_.find(erased.ready_at);
   if (--count->second == 0) ready_counts_.erase(count);
   line.waiting.erase(task);
@@ -112,7 +120,6 @@ void Backlog::remove(const Task& task) {
   if (at == lines_.end()) return;
   Line& line = at->second;
   if (const auto known = find_in(line, task); known != line.waiting.end()) {
-    suspects_.erase(task);
     erase_waiting(line, known);
   } else if (line.retrying.erase(task) == 0) {
     return;
@@ -184,7 +191,7 @@ bool erase_some(Backlog& backlog, size_t& count) {
     if (!erase_some(turns, count)) return false;
   }
   if (!erase_some(backlog.ready_counts_, count) || !erase_some(backlog.suspects_, count)) return false;
-  if (!erase_some(backlog.retries_, count)) return false;
+  if (!erase_some(backlog.retries_, count) || !erase_some(backlog.postponed_, count)) return false;
   while (!backlog.lines_.empty()) {
     Backlog::Line& line = backlog.lines_.begin()->second;
     if (!erase_some(line.waiting, count) || !erase_some(line.retrying, count) || count == 0) return false;

@@ -51,7 +51,9 @@ class Backlog {
   [[nodiscard]] uint32_t running_per_key_max() const { return running_per_key_max_; }
 
   // `runs_among_max` is zero unless the task is a suspect.
-  void add(const Task& task, Kind kind, uint32_t runs_among_max);
+  // No limit of attempts ends postponing, so a task with a `postponed_at` counts as put then, or old ones could take
+  // every turn. With a limit of 1 it keeps its place in its key, and the whole key goes to the back.
+  void add(Task task, Kind kind, uint32_t runs_among_max, Revision postponed_at = {});
   // Adds a task that waits for its retry. It cannot start, but with a limit of 1 it holds back the younger ones of its
   // key.
   void add_retrying(const Task& task);
@@ -113,7 +115,7 @@ class Backlog {
   using Lines = std::map<std::string, Line, std::less<>>;
 
   [[nodiscard]] static const Task* first_of(const Line& line, Kind kind);
-  [[nodiscard]] static Waiting::const_iterator find_in(const Line& line, const Task& task);
+  [[nodiscard]] Waiting::const_iterator find_in(const Line& line, const Task& wanted) const;
   [[nodiscard]] std::string_view line_key_of(std::string_view task) const;
   [[nodiscard]] Lines::iterator find_or_add_line(std::string_view key);
   [[nodiscard]] Offers offers_of(const Line& line) const;
@@ -128,6 +130,7 @@ class Backlog {
   std::map<Task, uint32_t> suspects_;       // with their runs_among_max
   std::map<std::tuple<Instant, Revision, std::string_view>, const Task*>
       retries_;  // by ready_at; they point into lines_
+  std::map<std::string, Revision> postponed_;  // the revisions that these tasks have in place of `created`
   size_t size_ = 0;
   uint64_t start_count_ = 0;
 };

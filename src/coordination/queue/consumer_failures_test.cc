@@ -148,6 +148,30 @@ TEST_F(FailingConsumersTest, PostponingCostsNoAttemptIsNoFailureAndKeepsTheOrder
   EXPECT_EQ(postpone("k:first", 1), "error NOT_YET");
 }
 
+TEST_F(FailingConsumersTest, PostponedTasksTakeTurnsWithYoungerOnes) {
+  begin();
+  put_many(3);
+  for (const int per_key : {0, 1, 2}) {
+    set(fmt::format(R"({{"running_per_key_max":{}}})", per_key));
+    std::string order;
+    for (int turn = 0; turn < 6; ++turn) {
+      order += task_of(1);
+      (void)postpone(task_of(1), 0);
+    }
+    EXPECT_EQ(order, "t0t1t2t0t1t2") << per_key;
+  }
+}
+
+TEST_F(FailingConsumersTest, AnEmptyTakeDoesNotSetTheOnlyWorkerAside) {
+  set(R"({"backoff_ms":100,"backoff_max_ms":100})");
+  (void)consume(1, 1);
+  put("q/a");
+  (void)fail_for(50ms);
+  (void)consume(2, 1, {"q"}, true);
+  (void)consume(2, 0);
+  EXPECT_EQ(fail_for(3s), 9);
+}
+
 TEST_F(FailingConsumersTest, OnlyTheSeventhLossInCompanyMakesSuspects) {
   put_many(2);
   for (int64_t session = 10; session < 17; ++session) {

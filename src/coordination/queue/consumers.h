@@ -35,6 +35,8 @@ class Consumers {
     Instant excused_until = Instant::min();  // an outage explains the session's end until then
     Instant abandoned_at = kNever;           // when the caller of its Take may have left
     std::optional<uint32_t> rank;            // the task count under which it is listed as available
+    // A Take comes and goes, which says nothing about whether it would do better than a failing worker.
+    [[nodiscard]] bool is_active() const { return !is_away && !record.once; }
   };
   using Available = std::set<std::pair<uint32_t, LeaseId>>;
   using Deadlines = std::set<std::pair<Instant, LeaseId>>;

@@ -245,8 +245,8 @@ void EndTaskOperation::add_postponement(const v1::Postpone& postpone, const keys
   const TaskRecord before = task_record(view, name.queue, task);
   REACHED(queue_task_postponed);
   add_task_reset(view, name, command);
-  add_task_record(level, name.queue, task, {.attempts = before.attempts, .error = before.error, .is_postponed = true},
-                  command);
+  const TaskRecord record{.attempts = before.attempts, .error = before.error, .is_postponed = true};
+  command.put_record_with_revision(task_record_key(name.queue, name.task), encode_without_revision(record));
   if (postpone.delay_ms() > 0)
     add_task_delay(view, level, name, &task, task_timer_ms(level, postpone.delay_ms()), command);
 }

@@ -134,7 +134,7 @@ void Queues::refresh_consumer(Instant now, const keyspace::View& view, LeaseId l
     const auto found = queues_.find(queue);
     if (found == queues_.end()) continue;
     if (consumers_.all_for(queue).contains(lease)) {
-      found->second.failures.set_worker(now, who(lease), !consumers_.at(lease).is_away);
+      found->second.failures.set_worker(now, who(lease), consumers_.at(lease).is_active());
     } else {
       found->second.failures.remove_worker(now, lease);
     }
@@ -189,7 +189,7 @@ void Queues::declare_queue(Instant now, ByteView name, ByteView settings) {
   queues_to_plan_.insert(found->first);
   if (!is_new && queue.settings.running_per_key_max() == queue.waiting.running_per_key_max()) return;
   for (const LeaseId lease : consumers_.all_for(name))
-    queue.failures.set_worker(now, who(lease), !consumers_.at(lease).is_away);
+    queue.failures.set_worker(now, who(lease), consumers_.at(lease).is_active());
   // The tasks are sorted into other lines by loading them again, in slices.
   discard_tasks(*found);
   queue.waiting = Backlog(queue.settings.running_per_key_max());
@@ -290,7 +290,8 @@ void Queues::refresh_task(const keyspace::View& view, const PendingChange& chang
     listed.ready_at =
         later != queue.ready_later.end() ? later->second : changed_at_ - age_of(changed_at_, task->create);
     const std::optional<TaskRecord> record = record_with_loss(view, *found, *task);
-    queue.waiting.add(listed, kind_of_task(record), record ? enforced_runs_among_max(*record) : 0);
+    queue.waiting.add(std::move(listed), kind_of_task(record), record ? enforced_runs_among_max(*record) : 0,
+                      record && record->is_postponed ? record->as_of : Revision());
   }
 }
 
