@@ -292,7 +292,7 @@ TEST_F(AccessTest, AWorkerFromBeforeKeepsItsItemsAndGetsMoreOnceItHasAUser) {
   cluster_.advance(1s);
   EXPECT_EQ(owner_of("a/1"), "w");
   EXPECT_EQ(owner_of("a/2"), "nobody");
-  call_expecting_ok("ann", kSessionsKeepAlive, "identity { " + identity(5) + " }");
+  const auto again = call("ann", kSessionsEvents, identity(5));
   cluster_.advance(1s);
   EXPECT_EQ(owner_of("a/2"), "w");
 }
