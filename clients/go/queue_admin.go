@@ -36,7 +36,7 @@ type QueueDescription struct {
 // QueueDetails adds a queue's workers in trouble to its description.
 type QueueDetails struct {
 	QueueDescription
-	SetAside []WorkerTrouble // Their last five attempts have failed, so they get no retries.
+	SetAside []WorkerTrouble // They have failed three times in a row, so they are the last choice.
 }
 
 // TaskState is where a task is in its life.

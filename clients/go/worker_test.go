@@ -215,7 +215,7 @@ func TestAWorkerThatFailsItsTasksIsNamed(t *testing.T) {
 		troubles = must(client.QueueDetails(ctx, queue)).SetAside
 		return len(troubles) == 1
 	})
-	equal(t, []any{troubles[0].Worker, troubles[0].Count >= 5, strings.HasPrefix(troubles[0].Last, "t")}, []any{"bad", true, true})
+	equal(t, []any{troubles[0].Worker, troubles[0].Count >= 3, strings.HasPrefix(troubles[0].Last, "t")}, []any{"bad", true, true})
 }
 
 func TestADrainTellsAllItemsToStopBeforeAnyHasEnded(t *testing.T) {

@@ -43,7 +43,7 @@ public final class Queues {
    * A queue with its workers in trouble.
    *
    * @param description all else about it
-   * @param setAside the workers whose last five attempts have failed, and which get no retries
+   * @param setAside the workers that have failed three times in a row, and so are the last choice
    */
   public record Details(Description description, List<WorkerTrouble> setAside) {}
 

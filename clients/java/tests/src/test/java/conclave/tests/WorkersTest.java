@@ -145,7 +145,7 @@ class WorkersTest {
     IntStream.range(0, 8).forEach(number -> client.enqueue("spoilt", NewTask.of("").named("t" + number)));
     eventually(() -> !client.queues().details("spoilt").setAside().isEmpty());
     WorkerTrouble trouble = client.queues().details("spoilt").setAside().get(0);
-    assertTrue(trouble.worker().equals("bad") && trouble.count() >= 5 && trouble.last().startsWith("t"), trouble::toString);
+    assertTrue(trouble.worker().equals("bad") && trouble.count() >= 3 && trouble.last().startsWith("t"), trouble::toString);
   }
 
   @Test
