@@ -28,8 +28,10 @@ import java.nio.channels.spi.AbstractInterruptibleChannel;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -53,14 +55,20 @@ class SickProcessTest {
   @Test
   void aHandlerThatAnybodyInterruptsHasNotFinished(ConclaveClient client) throws Exception {
     Work<Task, Exception> sleep = task -> Thread.sleep(LONG.toMillis());
-    Work<Task, Exception> swallow = task -> assertThrows(InterruptedException.class, () -> sleep.run(task));
+    Set<String> delivered = ConcurrentHashMap.newKeySet();
+    Work<Task, Exception> swallow = task -> {
+      assertThrows(InterruptedException.class, () -> sleep.run(task));
+      // JDK 21 wakes the thread before it tells the client, which cannot know of the interrupt until then.
+      eventually(() -> Runtime.version().feature() < 21 || delivered.contains(task.name()));
+    };
     List<Work<Task, Exception>> reactions = List.of(sleep, swallow,
         task -> {
           swallow.run(task);
           Thread.currentThread().interrupt();
         },
         task -> {
-          throw new IllegalStateException(assertThrows(InterruptedException.class, () -> sleep.run(task)));
+          swallow.run(task);
+          throw new IllegalStateException(new InterruptedException());
         },
         task -> {
           client.oncePer("nested-" + task.token(), LONG, LockOptions.defaults(), Guard::check);
@@ -78,6 +86,7 @@ class SickProcessTest {
       eventually(() -> thread.getStackTrace()[0].getMethodName().startsWith("sleep"));
       worker.drain();
       thread.interrupt();
+      delivered.add(name);
       worker.await();
       assertWaitsWithoutAnAttempt(client, queue, name);
     }
