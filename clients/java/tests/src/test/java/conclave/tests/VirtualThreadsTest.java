@@ -77,7 +77,7 @@ class VirtualThreadsTest {
           }
         });
       }
-      for (int round = 0; round < 100; round++) {
+      for (long end = System.nanoTime() + SECONDS.toNanos(15); System.nanoTime() < end; ) {
         Thread.sleep(30);
         CountDownLatch idle = new CountDownLatch(2);
         CountDownLatch unserved = new CountDownLatch(1);
