@@ -15,6 +15,9 @@ import (
 // Kubernetes kills a process 30 seconds after SIGTERM.
 const defaultGrace = 25 * time.Second
 
+// Signals within this time count as one. A signal to a process group comes twice if a wrapper such as `timeout` passes it on.
+const echoTime = time.Second
+
 // A Service runs functions for queues, pools, elections and cron lines, through outages and deploys. The zero value is
 // ready for use. Register the functions, and then call [Service.Run], or [Service.Start] and [Service.Stop].
 //
@@ -128,16 +131,19 @@ func (s *Service) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for wasSignalled := false; ; wasSignalled = true {
+	var firstAt time.Time
+	for {
 		select {
 		case <-r.ended:
 			return r.err()
 		case received := <-signals:
-			if wasSignalled {
+			if firstAt.IsZero() {
+				firstAt = time.Now()
+				r.requestStop()
+			} else if time.Since(firstAt) > echoTime {
 				// The default action would do nothing in a container's first process.
 				os.Exit(128 + int(received.(syscall.Signal)))
 			}
-			r.requestStop()
 		}
 	}
 }

@@ -27,6 +27,8 @@ import contextlib
 import functools
 import itertools
 import os
+import signal
+import time
 
 import conclave
 from harness import cluster, suite, wait
@@ -56,6 +58,13 @@ class Shop:
     def stop(self, name):
         code = self.copies[name].stop()
         assert code in (0, 143), f"{name} ended with {code}"
+
+    def stop_through_a_wrapper(self, name):
+        """The signal comes twice, as under `timeout`. The second one may find the service over, and its handlers gone."""
+        self.copies[name].signal(signal.SIGTERM)
+        time.sleep(0.02)
+        code = self.copies[name].stop()
+        assert code in (0, 143, -signal.SIGTERM), f"{name} ended with {code}"
 
     def rows(self, kind):
         """Returns the copy and the further words of each row."""
@@ -114,7 +123,7 @@ def deploy(shop):
         shop.start(f"new{number}", NEW_LINE)
         shop.wait_for_workers(4)
         wait_until("the old copy is in a task", functools.partial(shop.is_working, f"old{number}"))
-        shop.stop(f"old{number}")
+        shop.stop_through_a_wrapper(f"old{number}")
     shop.wait_until_all_is_well()
     for kind in ("begin", "end"):
         attempts = collections.Counter(row[1:] for row in shop.rows(kind))

@@ -56,7 +56,7 @@ def test_a_stop_keeps_to_its_grace_and_releases_nothing_that_runs(client, caplog
         register(lambda _: begun.put(0) or may_end.wait(LIMIT))
     for name in ("polite", "deaf"):
         client.enqueue(name, "", name="t")
-    with service:
+    with raises(conclave.Unknown, "STILL_WORKING"), service:
         for _ in range(3):
             begun.get(timeout=LIMIT)
         stopped_at = time.monotonic()
@@ -161,6 +161,13 @@ def test_mistakes_are_named(site):
         service.work("q")(asyncio.sleep)
     with pytest.raises(TypeError, match="async function"):
         conclave.aio.Service().work("q")(print)
+    with pytest.raises(TypeError, match="its one argument"):
+        service.cron("q", YEARLY)(lambda: None)
+    with pytest.raises(TypeError, match="bare generator"):
+        service.work("q")(lambda _: (yield))
+    for hook in (lambda _: (yield), lambda: None, asyncio.sleep):
+        with pytest.raises(TypeError, match="context manager"):
+            conclave.Service(around=hook)
     service.work("q")(print)
     with pytest.raises(ValueError, match="already has"):
         service.cron("q", YEARLY)(print)
@@ -205,15 +212,49 @@ service.run()""") as child:
         child.wait_for("child -15")
         child.signal(signal.SIGINT)
         child.wait_for("told to stop")
+        time.sleep(conclave._signals.ECHO_TIME)
         assert child.stop() == 143
 
 
-def test_a_started_service_drains_at_exit(client):
+def test_a_started_service_drains_at_exit_while_executors_still_work(client):
     client.enqueue("q", "")
     with program("""
 service, begun = conclave.Service(), []
-service.work("q")(lambda task: begun.append(0) or task.wait(0.5))
+@service.work("q")
+def upload(task):
+    begun.append(0)
+    asyncio.run(asyncio.to_thread(task.wait, 0.5))
+    asyncio.run(asyncio.to_thread(task.check))
 service.start()
 while not begun:
     time.sleep(0.01)""") as child:
         assert child.wait() == 0 and not client.queue_tasks("q")
+
+
+def test_a_started_service_lives_as_long_as_the_programs_threads(site):
+    with program("""
+import threading
+service = conclave.Service()
+service.work("q")(print)
+service.start()
+threading.Thread(target=lambda: threading.main_thread().join() or print("healthy:", service.is_healthy)).start()""") as child:
+        assert child.wait() == 0 and "healthy: True" in child.output()
+
+
+@pytest.mark.parametrize("text", ["""
+service = conclave.Service(grace=4, ttl=120, timeout=120)
+service.work("q")(lambda task: print("working") or task.wait())
+service.run()""", """
+service = conclave.aio.Service(grace=4, ttl=120, timeout=120)
+@service.work("q")
+async def work(task):
+    print("working")
+    await task.wait()
+asyncio.run(service.run())"""], ids=["threads", "asyncio"])
+def test_a_stop_is_orderly_if_only_the_cluster_is_late(site, text):
+    with conclave.connect() as client:
+        client.enqueue("q", "")
+    with program(text) as child:
+        child.wait_for("working")
+        site.cluster.servers[0].kill()
+        assert child.stop() == 0, child.output()

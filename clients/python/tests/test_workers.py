@@ -350,3 +350,22 @@ def test_a_thread_is_reused_with_a_fresh_context_unless_its_function_failed_or_i
     assert [threads.index(thread) for thread in threads] == [0, 0, 0, 3, 3, 5] and not any(leaks)
     may_end.set()
     eventually(lambda: not any(thread.is_alive() for thread in threads))
+
+
+def test_a_thread_is_replaced_if_it_postpones_because_of_an_error(client):
+    threads = []
+
+    def function(_):
+        threads.append(threading.current_thread())
+        if len(threads) == 1:
+            raise conclave.Postpone(0.01)
+        if len(threads) == 2:
+            try:
+                raise ConnectionError
+            except ConnectionError:
+                raise conclave.Postpone(0.01) from None
+        client.drain()
+
+    client.enqueue("q", "")
+    client.work("q", function)
+    assert [threads.index(thread) for thread in threads] == [0, 0, 2]

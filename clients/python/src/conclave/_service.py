@@ -5,6 +5,7 @@ import contextlib
 import contextvars
 import datetime
 import functools
+import inspect
 import os
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, TypeVar, Unpack
@@ -46,6 +47,18 @@ def judge_leader(term: Guard, error: BaseException) -> None:
         raise LeaderFailed from None
 
 
+def check_call(function: Function, role: str) -> None:
+    """Otherwise the mistake would use up the attempts of all tasks, or show only at a cron line's first run."""
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError(f"{role} is a bare generator, whose body would never run: {function!r}")
+    try:
+        inspect.signature(function, follow_wrapped=False).bind(None)
+    except ValueError:
+        pass  # Some built-in functions have no signature.
+    except TypeError as error:
+        raise TypeError(f"{role} must take the task, item or term as its one argument: {error}") from None
+
+
 class BaseService(abc.ABC):
     client: "_threads.Client | aio.Client"
 
@@ -53,15 +66,18 @@ class BaseService(abc.ABC):
         if not checked_milliseconds("grace", grace, _limits.TTL_MAX):
             raise Rejected("INVALID_OPTIONS", "grace must be above zero")
         checked_milliseconds("keep", keep, _limits.POOL_REJOIN_MAX)
-        if around is not None and not callable(around):
+        if around is not None and (not callable(around) or inspect.iscoroutinefunction(around)):
             raise TypeError(f"around must be a function that takes a task, item or term and returns a context manager, not {around!r}")
         self._endpoints, self._options, self._grace, self._keep = endpoints, options, grace, keep
         self._around: Function = around or contextlib.nullcontext
+        check_call(self._around, "around, which returns a context manager,")
         self._parts: dict[str, Part] = {}
+        # The part to which each running call of a function belongs.
+        self._working: dict[object, str] = {}
         self._last_run: Run | None = None
 
     @abc.abstractmethod
-    def _wrap(self, function: Function, is_leader: bool) -> Function:
+    def _wrap(self, function: Function, what: str, is_leader: bool) -> Function:
         """Checks the function's kind, and puts the hook around it."""
 
     @abc.abstractmethod
@@ -150,10 +166,21 @@ class BaseService(abc.ABC):
                 raise RuntimeError(f"the service is running, so it is too late to register a function for {what}")
             if what in self._parts:
                 raise ValueError(f"the service already has a function for {what}")
-            self._parts[what] = functools.partial(part, self._wrap(function, is_leader))
+            check_call(function, f"the function for {what}")
+            self._parts[what] = functools.partial(part, self._wrap(function, what, is_leader))
             return function
 
         return register
+
+    @contextlib.contextmanager
+    def _at_work(self, what: str) -> Iterator[None]:
+        current_service.set(self)
+        call = object()
+        self._working[call] = what
+        try:
+            yield
+        finally:
+            del self._working[call]
 
     @property
     def _run(self) -> Run | None:
@@ -174,7 +201,7 @@ class BaseService(abc.ABC):
 
     def _start(self, run: Run) -> Reply[None]:
         self._last_run = run
-        return submit(run.supervise(self._parts))
+        return submit(run.supervise(self._parts, self._working))
 
     @contextlib.contextmanager
     def _running_with_signals(self) -> Iterator[Reply[None]]:

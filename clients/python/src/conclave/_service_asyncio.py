@@ -8,7 +8,7 @@ from typing import Any, Self, Unpack
 from . import aio
 from ._handles import check_finished
 from ._options import Arguments, Endpoints
-from ._service import GRACE, BaseService, Function, current_service, judge_leader
+from ._service import GRACE, BaseService, Function, judge_leader
 from ._threads import SIGNAL_CHECK_INTERVAL
 
 
@@ -51,13 +51,13 @@ class Service(BaseService):
         loop = asyncio.get_running_loop()
         return lambda call: asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call(), loop))
 
-    def _wrap(self, function: Function, is_leader: bool) -> Function:
+    def _wrap(self, function: Function, what: str, is_leader: bool) -> Function:
         if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function), type(function).__call__))):
             raise TypeError(f"expected an async function, not {function!r}; conclave.Service takes ordinary functions")
 
         async def call(work: "aio.Held") -> None:
-            current_service.set(self)
             async with AsyncExitStack() as stack:
+                stack.enter_context(self._at_work(what))
                 manager = self._around(work)
                 if isinstance(manager, AbstractAsyncContextManager):
                     await stack.enter_async_context(manager)

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any
 
 from . import _threads, aio
+from ._errors import Unknown
 from ._log import log
 from ._runtime import call_on_io_thread, spawn
 from ._signals import end_process
@@ -51,11 +52,11 @@ class Run:
             task.result()
         return not self.is_stopping
 
-    async def supervise(self, parts: Mapping[str, Part]) -> None:
+    async def supervise(self, parts: Mapping[str, Part], working: dict[object, str]) -> None:
         try:
             running = {spawn(self._run_part(what, part)): what for what, part in parts.items()}
             await self._stop_requested.wait()
-            await self._stop(running)
+            await self._stop(running, working)
         finally:
             self.ended.set()
 
@@ -68,7 +69,7 @@ class Run:
         finally:
             self.request_stop()
 
-    async def _stop(self, running: dict[asyncio.Task[None], str]) -> None:
+    async def _stop(self, running: dict[asyncio.Task[None], str], working: dict[object, str]) -> None:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._grace
         engines = [client._engine.get() for client in (self.workers, self.leaders, self.declarer)]
@@ -79,8 +80,14 @@ class Run:
         await asyncio.wait([*running, *closing], timeout=deadline - loop.time())
         for engine in engines:
             engine.skip_at_exit()
+        busy = set(working.copy().values())
+        # These wait only for the cluster. They go on in the background, but must not hold up the end of asyncio.run().
+        if idle := [task for task, what in running.items() if what not in busy and task.cancel()]:
+            await asyncio.wait(idle)
         if late := [what for task, what in running.items() if not task.done()]:
-            log.error("Conclave: the grace of %g s is over, and the work on %s has not ended. What it holds is released when it ends, "
-                      "or expires after the process", self._grace, " and ".join(late))
+            error = Unknown("STILL_WORKING", f"the grace of {self._grace:g} s is over, and the work on {' and '.join(late)} has not "
+                                             "ended. What it holds is released when it ends, or expires after the process")
+            self.error = self.error or error
+            log.error("Conclave: %s", error)
             if self._owns_process:
                 end_process()

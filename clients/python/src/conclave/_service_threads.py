@@ -1,15 +1,15 @@
 """The service for threads."""
-import atexit
 import inspect
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
 from typing import Any, Self, Unpack
 
+from ._exit import at_exit, not_at_exit
 from ._forks import exit_child
 from ._handles import check_finished
 from ._options import Arguments, Endpoints
 from ._runtime import run_in_thread
-from ._service import GRACE, BaseService, Function, current_service, judge_leader
+from ._service import GRACE, BaseService, Function, judge_leader
 from ._threads import SIGNAL_CHECK_INTERVAL, Client, Held
 
 
@@ -52,27 +52,23 @@ class Service(BaseService):
     def start(self) -> None:
         """Starts in the background, without waiting for the cluster. It leaves the signals alone, and stops at exit at the latest."""
         self._start(self._new_run(owns_process=False))
-        atexit.register(self._stop_and_wait)
+        at_exit(self.stop)
 
     def stop(self) -> None:
         """Resigns, hands over the items and lets the tasks finish. Returns within the grace, and the service can then start again."""
-        self._stop_and_wait()
-        if not self._is_running:
-            atexit.unregister(self._stop_and_wait)
-
-    def _stop_and_wait(self) -> None:
         self._request_stop().wait()
+        if not self._is_running:
+            not_at_exit(self.stop)
 
     def _caller(self) -> Callable[[Callable[[], Any]], Awaitable[object]]:
         return lambda call: run_in_thread("conclave-service", call).on_this_loop()
 
-    def _wrap(self, function: Function, is_leader: bool) -> Function:
+    def _wrap(self, function: Function, what: str, is_leader: bool) -> Function:
         if not callable(function) or inspect.iscoroutinefunction(function):
             raise TypeError(f"expected an ordinary function, not {function!r}; conclave.aio.Service takes async functions")
 
         def call(work: Held) -> None:
-            current_service.set(self)
-            with self._around(work):
+            with self._at_work(what), self._around(work):
                 check_finished(function(work))
 
         def lead(term: Held) -> None:

@@ -8,10 +8,12 @@ from collections.abc import Callable, Iterator
 from typing import Any, NoReturn
 
 from ._log import log
-from ._runtime import run_in_thread
+from ._runtime import now, run_in_thread
 
 # The log and the standard output each get this many seconds for their last lines.
 FLUSH_TIMEOUT = 0.2
+# Signals within this many seconds count as one. A signal to a process group comes twice if a wrapper such as `timeout` passes it on.
+ECHO_TIME = 1.0
 
 _earlier_handlers: dict[int, Any] = {}
 _forking = threading.local()
@@ -22,14 +24,15 @@ def stopping_on_signals(stop: Callable[[], None]) -> Iterator[None]:
     """The first SIGTERM or SIGINT calls `stop`, and the second ends the process."""
     if threading.current_thread() is not threading.main_thread() or _earlier_handlers:
         raise RuntimeError("run() handles signals, so it needs the main thread for itself; elsewhere, use start() and stop()")
-    is_stopping = False
+    first_at: float | None = None
 
     def on_signal(number: int, _: object) -> None:
-        nonlocal is_stopping
-        if is_stopping:
+        nonlocal first_at
+        if first_at is None:
+            first_at = now()
+            stop()
+        elif now() - first_at > ECHO_TIME:
             os._exit(128 + number)  # The default action would do nothing in a container's first process.
-        is_stopping = True
-        stop()
 
     try:
         for number in (signal.SIGTERM, signal.SIGINT):

@@ -429,7 +429,9 @@ def _in_threads(function: Callable[[T], object], wrap: Callable[[Work], T]) -> I
         if work.grant.is_inherited:
             exit_child(error)
         outcome = outcome_of(work.key, work.grant, error)
-        return outcome, (error is None or outcome.is_postponed) and not work.grant.has_timed_out
+        # A function that postpones because it has caught an error may have a broken connection.
+        is_sound = error is None or (outcome.is_postponed and not error.__context__ and not error.__cause__)
+        return outcome, is_sound and not work.grant.has_timed_out
 
     with contextlib.closing(WorkerThreads(run)) as threads:
         yield threads.start

@@ -1,5 +1,6 @@
 package conclave.client;
 
+import static conclave.client.runtime.Clock.now;
 import static conclave.client.runtime.Threads.LOG;
 import static java.lang.System.Logger.Level.DEBUG;
 
@@ -10,7 +11,7 @@ import java.lang.invoke.MethodType;
 import java.lang.reflect.Method;
 import java.util.HashMap;
 import java.util.Map;
-import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 
 /**
@@ -20,7 +21,10 @@ import java.util.function.Consumer;
  * System.exit(), and in a runtime without sun.misc.Signal, which is why that is called by reflection.
  */
 final class Signals implements AutoCloseable {
-  private final AtomicBoolean wasSignalled = new AtomicBoolean();
+  /** Signals within this many seconds count as one. A signal to a process group comes twice if a wrapper passes it on. */
+  private static final double ECHO_TIME = 1;
+
+  private final AtomicReference<Double> firstAt = new AtomicReference<>();
   private final Map<Object, Object> earlierHandlers = new HashMap<>();
   private final Thread hook;
   private Method handle;
@@ -42,10 +46,11 @@ final class Signals implements AutoCloseable {
     Object signal = signalType.getConstructor(String.class).newInstance(name);
     int exitCode = 128 + (Integer) signalType.getMethod("getNumber").invoke(signal);
     Consumer<Object> onSignal = received -> {
-      if (wasSignalled.getAndSet(true)) {
+      if (firstAt.compareAndSet(null, now())) {
+        onFirstSignal.run();
+      } else if (now() - firstAt.get() > ECHO_TIME) {
         Runtime.getRuntime().halt(exitCode);
       }
-      onFirstSignal.run();
     };
     MethodHandle accept = MethodHandles.lookup().findVirtual(Consumer.class, "accept", MethodType.methodType(void.class, Object.class));
     handle = signalType.getMethod("handle", signalType, handlerType);
