@@ -3,7 +3,8 @@
 
 Each round runs both sides of a row, and begins with the other side than the round before. A ratio is the median of those within
 the rounds. For locks, each library talks to its cluster's leader. For tasks, Conclave's libraries get all three endpoints, and
-RabbitMQ's get the node that leads their queue. Ends with 1 if a row could not be measured.
+the peers' talk to the node that leads their queue. Go's rows also have the CPU time for each task or lock, as that of the program
+plus that of the three servers. Ends with 1 if a row could not be measured.
 """
 import argparse
 import contextlib
@@ -15,7 +16,7 @@ import shutil
 import statistics
 import sys
 
-from measure import rabbitmq
+from measure import nats, rabbitmq
 from measure.system import FAILURES, Failed, run
 
 from harness import HOST, ROOT, cluster, current_go
@@ -24,15 +25,18 @@ BUILD = ROOT / "build/compare-libraries"
 AIO_PIKA = "aio-pika==10.2.1"
 ROWS = {
     "go-tasks": "Go, tasks, beside amqp091-go on RabbitMQ",
+    "go-tasks-nats-sync": "Go, tasks, beside NATS JetStream with a sync for each write",
+    "go-tasks-nats": "Go, tasks, beside NATS JetStream, which by default syncs later",
     "go-locks": "Go, 64 holders with a lock each, beside clientv3 on Conclave",
     "go-locks-etcd": "Go, 64 holders with a lock each, beside clientv3 on a current etcd",
     "go-lock": "Go, one holder, beside clientv3 on Conclave",
     "go-one-lock": "Go, 64 holders of one lock, beside clientv3 on Conclave",
+    "go-one-lock-etcd": "Go, 64 holders of one lock, beside clientv3 on a current etcd",
     "python-tasks": "Python with asyncio, tasks, beside aio-pika on RabbitMQ",
     "java-tasks": "Java, tasks, beside amqp-client on RabbitMQ",
     "java-locks": "Java, 64 holders with a lock each, beside jetcd on Conclave",
 }
-HOLDERS_AND_LOCKS = {"go-locks": ("64", "64"), "go-locks-etcd": ("64", "64"), "go-lock": ("1", "1"), "go-one-lock": ("64", "1")}
+HOLDERS_AND_LOCKS = {"go-locks": ("64", "64"), "go-lock": ("1", "1"), "go-one-lock": ("64", "1")}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -40,6 +44,17 @@ class Figures:
     ours: float
     theirs: float
     ratio: float
+    our_cpu: str = ""
+    their_cpu: str = ""
+
+
+@dataclasses.dataclass(frozen=True)
+class Servers:
+    endpoints: str
+    pids: list[int]
+
+    def go_flags(self) -> list[str]:
+        return ["-endpoints", self.endpoints, "-pids", ",".join(map(str, self.pids))]
 
 
 def go_program() -> str:
@@ -59,39 +74,55 @@ def last_json(command: list[str], limit: int) -> dict[str, float]:
     return figures
 
 
+def cpu_of(rounds: list[dict[str, float]]) -> str:
+    parts = [part for part in ("program_us", "servers_us") if part in rounds[0]]
+    return " + ".join(f"{statistics.median(each[part] for each in rounds):.0f}" for part in parts)
+
+
 def alternate(ours: list[str], theirs: list[str], field: str, options: argparse.Namespace) -> Figures:
-    def rate(command: list[str]) -> float:
-        os.sync()  # or this side would wait for what the other has written
-        return last_json(command, options.seconds * 10 + 120)[field]
-
-    rounds = []
-    for number in range(options.rounds):
-        if number % 2:
-            their_rate, our_rate = rate(theirs), rate(ours)
-        else:
-            our_rate, their_rate = rate(ours), rate(theirs)
+    our_rounds: list[dict[str, float]] = []
+    their_rounds: list[dict[str, float]] = []
+    sides, rates = [(ours, our_rounds), (theirs, their_rounds)], []
+    for _ in range(options.rounds):
+        for command, rounds in sides:
+            os.sync()  # or this side would wait for what the other has written
+            rounds.append(last_json(command, options.seconds * 10 + 120))
+            if not rounds[-1][field]:
+                raise Failed(f"{' '.join(command)} got nothing done")
+        sides.reverse()
+        our_rate, their_rate = our_rounds[-1][field], their_rounds[-1][field]
         print(f"  {our_rate:.0f} and {their_rate:.0f}", file=sys.stderr, flush=True)
-        rounds.append((our_rate, their_rate, our_rate / their_rate))
-    return Figures(*map(statistics.median, zip(*rounds, strict=True)))
+        rates.append((our_rate, their_rate, our_rate / their_rate))
+    our_rate, their_rate, ratio = map(statistics.median, zip(*rates, strict=True))
+    return Figures(our_rate, their_rate, ratio, cpu_of(our_rounds), cpu_of(their_rounds))
 
 
-def start_rabbitmq(stack: contextlib.ExitStack) -> str:
-    if rabbitmq.prefix() is None:
-        raise Failed(rabbitmq.missing())
-    directory = BUILD / "rabbitmq"
+def empty_directory(stack: contextlib.ExitStack, name: str) -> pathlib.Path:
+    directory = BUILD / name
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir()
     stack.callback(shutil.rmtree, directory, ignore_errors=True)
-    ports, _ = stack.enter_context(rabbitmq.nodes(directory))
-    return f"{HOST}:{ports[0]}"
+    return directory
 
 
-def start_etcd(stack: contextlib.ExitStack) -> str:
+def start_rabbitmq(stack: contextlib.ExitStack) -> Servers:
+    if rabbitmq.prefix() is None:
+        raise Failed(rabbitmq.missing())
+    ports, pids = stack.enter_context(rabbitmq.nodes(empty_directory(stack, "rabbitmq")))
+    return Servers(f"{HOST}:{ports[0]}", pids)
+
+
+def start_nats(stack: contextlib.ExitStack, syncs_each_write: bool) -> Servers:
+    ports, pids = stack.enter_context(nats.nodes(empty_directory(stack, "nats"), syncs_each_write))
+    return Servers(",".join(f"{HOST}:{port}" for port in ports), pids)
+
+
+def start_etcd(stack: contextlib.ExitStack) -> Servers:
     binary = cluster.find_etcd("current")
     if binary is None:
         raise Failed("a current etcd cannot be built")
-    stack.callback(shutil.rmtree, BUILD / "etcd", ignore_errors=True)
-    return str(stack.enter_context(cluster.Cluster("etcd", 3, binary, directory=BUILD / "etcd")).leader().endpoint)
+    servers = stack.enter_context(cluster.Cluster("etcd", 3, binary, directory=empty_directory(stack, "etcd")))
+    return Servers(servers.leader().endpoint, [each.pid for each in servers.servers])
 
 
 def measure_java(peer: str, flags: list[str], options: argparse.Namespace) -> Figures:
@@ -106,22 +137,24 @@ def measure(row: str, options: argparse.Namespace) -> Figures:
         return measure_java("jetcd", [], options)
     with contextlib.ExitStack() as stack:
         if row == "java-tasks":
-            return measure_java("amqp", ["--amqp", start_rabbitmq(stack)], options)
-        servers = stack.enter_context(cluster.Cluster("conclave", 3, str(options.conclave), directory=BUILD / "conclave"))
-        stack.callback(shutil.rmtree, BUILD / "conclave", ignore_errors=True)
+            return measure_java("amqp", ["--amqp", start_rabbitmq(stack).endpoints], options)
+        servers = stack.enter_context(cluster.Cluster("conclave", 3, str(options.conclave), directory=empty_directory(stack, "conclave")))
         if row == "python-tasks":
             program = [python_with_aio_pika(), str(ROOT / "bench/python_tasks.py"), "--seconds", str(options.seconds)]
-            return alternate([*program, "--endpoints", servers.endpoints], [*program, "--amqp", f"amqp://{start_rabbitmq(stack)}/"],
+            return alternate([*program, "--endpoints", servers.endpoints], [*program, "--amqp", f"amqp://{start_rabbitmq(stack).endpoints}/"],
                              "tasks_per_second", options)
         program = [go_program(), "-for", f"{options.seconds}s"]
-        if row == "go-tasks":
-            return alternate([*program, "-load", "tasks", "-endpoints", servers.endpoints],
-                             [*program, "-load", "tasks", "-library", "amqp", "-endpoints", start_rabbitmq(stack)], "per_second", options)
-        holders, locks = HOLDERS_AND_LOCKS[row]
-        program += ["-holders", holders, "-locks", locks, "-endpoints"]
-        leader = servers.leader().endpoint
-        peer = start_etcd(stack) if row == "go-locks-etcd" else leader
-        return alternate([*program, leader], [*program, peer, "-library", "etcd"], "per_second", options)
+        pids = [each.pid for each in servers.servers]
+        if row.startswith("go-tasks"):
+            program += ["-load", "tasks"]
+            ours = Servers(servers.endpoints, pids)
+            library, peer = ("amqp", start_rabbitmq(stack)) if row == "go-tasks" else ("nats", start_nats(stack, row.endswith("-sync")))
+        else:
+            holders, locks = HOLDERS_AND_LOCKS[row.removesuffix("-etcd")]
+            program += ["-holders", holders, "-locks", locks]
+            ours = Servers(servers.leader().endpoint, pids)
+            library, peer = "etcd", start_etcd(stack) if row.endswith("-etcd") else ours
+        return alternate([*program, *ours.go_flags()], [*program, *peer.go_flags(), "-library", library], "per_second", options)
 
 
 def main() -> int:
@@ -132,12 +165,13 @@ def main() -> int:
     parser.add_argument("--seconds", type=int, choices=range(1, 600), default=3, metavar="N", help="of each measurement")
     options = parser.parse_args()
     BUILD.mkdir(parents=True, exist_ok=True)
-    lines, code = [f"{'a second':<66}{'conclave':>10}{'peer':>10}{'ratio':>8}"], 0
+    lines, code = [f"{'a second':<66}{'conclave':>10}{'peer':>10}{'ratio':>8}{'our CPU, us':>16}{'their CPU, us':>16}"], 0
     for row in options.rows:
         print(ROWS[row], file=sys.stderr, flush=True)
         try:
             figures = measure(row, options)
-            lines.append(f"{ROWS[row]:<66}{figures.ours:>10.0f}{figures.theirs:>10.0f}{figures.ratio:>8.2f}")
+            lines.append(f"{ROWS[row]:<66}{figures.ours:>10.0f}{figures.theirs:>10.0f}{figures.ratio:>8.2f}"
+                         f"{figures.our_cpu:>16}{figures.their_cpu:>16}".rstrip())
         except (*FAILURES, current_go.Missing) as error:
             lines.append(f"{ROWS[row]}: not measured: {error}")
             code = 1

@@ -10,6 +10,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+
+	"conclave.example/conclave"
 )
 
 // measureLocks runs each holder's pair of lock and release in a loop.
@@ -30,9 +32,15 @@ func measureLocks(pairFor func(name string) func()) {
 }
 
 func locksOfConclave() {
-	client := connect()
-	defer client.Close()
+	all := make([]*conclave.Client, max(*clients, 1))
+	for i := range all {
+		all[i] = connect()
+		defer all[i].Close()
+	}
+	holder := 0
 	measureLocks(func(name string) func() {
+		client := all[holder%len(all)]
+		holder++
 		return func() { must(0, must(client.Lock(ctx, name)).Unlock()) }
 	})
 }

@@ -1,6 +1,7 @@
 //go:build unix
 
-// This puts one load on Conclave's Go client or on a peer's, and prints its rate as JSON. bench/libraries.py runs it.
+// This puts one load on Conclave's Go client or on a peer's, and prints its rate and the costs of one operation as JSON.
+// tools/compare_libraries.py runs it.
 package main
 
 import (
@@ -9,7 +10,9 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"runtime"
 	"runtime/pprof"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -20,10 +23,12 @@ import (
 
 var (
 	load      = flag.String("load", "locks", "locks, tasks or idle")
-	library   = flag.String("library", "conclave", "conclave, etcd for locks, or amqp for tasks")
+	library   = flag.String("library", "conclave", "conclave, etcd for locks, or amqp or nats for tasks")
 	endpoints = flag.String("endpoints", os.Getenv("CONCLAVE_ENDPOINTS"), "the servers")
 	holders   = flag.Int("holders", 64, "goroutines that take locks")
 	locks     = flag.Int("locks", 64, "the locks that they share")
+	clients   = flag.Int("clients", 1, "the clients of Conclave that they share")
+	pids      = flag.String("pids", "", "the servers' processes on this Linux machine, whose CPU time is then reported")
 	duration  = flag.Duration("for", 3*time.Second, "the length of the measurement, which follows a third as much of warming up")
 	profile   = flag.String("profile", "", "a file for a profile of the CPU time")
 
@@ -39,10 +44,27 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func cpuTime() time.Duration {
+// A reading has what was done and spent so far. Times are in seconds.
+type reading struct{ operations, cpu, serversCPU, allocations, switches float64 }
+
+func read() reading {
 	var usage syscall.Rusage
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
 	must(0, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	return reading{float64(operations.Load()), time.Duration(usage.Utime.Nano() + usage.Stime.Nano()).Seconds(), serversCPU(),
+		float64(memory.Mallocs), float64(usage.Nvcsw)}
+}
+
+func serversCPU() (seconds float64) {
+	for pid := range strings.FieldsSeq(strings.ReplaceAll(*pids, ",", " ")) {
+		stat := string(must(os.ReadFile("/proc/" + pid + "/stat")))
+		// These fields after the program's name are the user and system time, in hundredths of a second.
+		for _, ticks := range strings.Fields(stat[strings.LastIndex(stat, ")")+1:])[11:13] {
+			seconds += must(strconv.ParseFloat(ticks, 64)) / 100
+		}
+	}
+	return seconds
 }
 
 func connect() *conclave.Client {
@@ -55,10 +77,16 @@ func measure() {
 		must(0, pprof.StartCPUProfile(must(os.Create(*profile))))
 		defer pprof.StopCPUProfile()
 	}
-	start, cpuBefore, before := time.Now(), cpuTime(), operations.Load()
+	before, start := read(), time.Now()
 	time.Sleep(*duration)
-	seconds, cpu, count := time.Since(start).Seconds(), (cpuTime() - cpuBefore).Seconds(), float64(operations.Load()-before)
-	fmt.Printf(`{"per_second": %.0f, "client_cores": %.5f}`+"\n", count/seconds, cpu/seconds)
+	after, seconds := read(), time.Since(start).Seconds()
+	count, cpu := after.operations-before.operations, after.cpu-before.cpu
+	fmt.Printf(`{"per_second": %.0f, "client_cores": %.5f`, count/seconds, cpu/seconds)
+	if count > 0 {
+		fmt.Printf(`, "program_us": %.1f, "servers_us": %.1f, "allocations": %.1f, "switches": %.2f`, cpu*1e6/count,
+			(after.serversCPU-before.serversCPU)*1e6/count, (after.allocations-before.allocations)/count, (after.switches-before.switches)/count)
+	}
+	fmt.Println("}")
 }
 
 func main() {
@@ -71,6 +99,8 @@ func main() {
 		tasksOfConclave()
 	case "tasks amqp":
 		tasksOfRabbitMQ()
+	case "tasks nats":
+		tasksOfNATS()
 	case "idle conclave":
 		client := connect()
 		defer client.Close()

@@ -6,10 +6,14 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"conclave.example/conclave"
@@ -94,4 +98,42 @@ func tasksOfRabbitMQ() {
 	must(0, consuming.Cancel("bench", false))
 	working.Wait()
 	must(consuming.QueueDelete(queue, false, false, false))
+}
+
+// tasksOfNATS has a connection each for publishing and consuming, to the server that leads the stream.
+func tasksOfNATS() {
+	open := func(endpoint string) jetstream.JetStream { return must(jetstream.New(must(nats.Connect(endpoint)))) }
+	admin := open(*endpoints)
+	config := jetstream.StreamConfig{Name: queue, Retention: jetstream.WorkQueuePolicy, Replicas: 3}
+	stream, err := admin.CreateStream(ctx, config)
+	// A new cluster places no stream until its leader has heard from all servers.
+	for giveUpAt := time.Now().Add(30 * time.Second); err != nil && time.Now().Before(giveUpAt); {
+		time.Sleep(200 * time.Millisecond)
+		stream, err = admin.CreateStream(ctx, config)
+	}
+	leader, servers := must(stream, err).CachedInfo().Cluster.Leader, strings.Split(*endpoints, ",")
+	at := slices.IndexFunc(servers, func(endpoint string) bool { return open(endpoint).Conn().ConnectedServerName() == leader })
+	if at < 0 {
+		log.Fatalf("the stream's leader %q is not among the endpoints", leader)
+	}
+	publishing, consuming := open(servers[at]), open(servers[at])
+	consumer := must(consuming.CreateConsumer(ctx, queue, jetstream.ConsumerConfig{Durable: "bench"}))
+	deliveries := make(chan jetstream.Msg, handlers)
+	subscription := must(consumer.Consume(func(delivery jetstream.Msg) { deliveries <- delivery }))
+	var working sync.WaitGroup
+	for range handlers {
+		working.Go(func() {
+			for delivery := range deliveries {
+				onTask()
+				must(0, delivery.Ack())
+			}
+		})
+	}
+	measureTasks(func() { must(publishing.Publish(ctx, queue, value)) })
+	closed := subscription.Closed()
+	subscription.Drain()
+	<-closed
+	close(deliveries)
+	working.Wait()
+	must(0, admin.DeleteStream(ctx, queue))
 }
