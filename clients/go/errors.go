@@ -44,7 +44,11 @@ func Reason(err error) string {
 	return ""
 }
 
-func asError(err error) (found *Error) {
+func asError(err error) *Error {
+	if err == nil {
+		return nil // This spares each success an allocation.
+	}
+	var found *Error
 	errors.As(err, &found)
 	return found
 }

@@ -138,7 +138,8 @@ func (g *Grant) refresh() *Error {
 	if session.HasEnded() {
 		g.setGone(session.EndReason, session.EndMessage)
 	}
-	isLate := !g.ridesOut && clock.Now() >= session.WorkUntil()
+	// Reading the clock is a system call, and it has no more to say about a grant that is simply lost.
+	isLate := !g.ridesOut && (g.loss == nil || g.completion == completing) && clock.Now() >= session.WorkUntil()
 	if g.loss == nil && isLate {
 		g.loss = g.lost("IN_JEOPARDY", "no server has renewed the session in time, so it may expire")
 	}

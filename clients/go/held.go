@@ -74,10 +74,11 @@ type contest struct {
 
 // win leaves no claim behind if it fails. Otherwise the Held takes over the caller's activity.
 func (c *Client) win(ctx context.Context, contest contest) (held *Held, err error) {
-	ctx, cancel := c.untilClosed(ctx)
-	defer cancel()
 	err = onceSupported(ctx, func() error {
 		for ctx.Err() == nil {
+			if c.closing.Err() != nil {
+				return closedError()
+			}
 			s := c.session(contest.turn.slot())
 			claim, result := s.claim(contest.Claim)
 			if held, err = s.awaitGrant(ctx, contest, claim, result); err == nil {
@@ -95,8 +96,12 @@ func (c *Client) win(ctx context.Context, contest contest) (held *Held, err erro
 }
 
 func (s *session) awaitGrant(ctx context.Context, contest contest, claim *core.Operation, result <-chan core.Ended) (held *Held, err error) {
-	ended, ok := receive(ctx, result, clock.Never)
-	if !ok {
+	var ended core.Ended
+	select {
+	case ended = <-result:
+	case <-s.client.closing.Done():
+		return nil, closedError()
+	case <-ctx.Done():
 		return nil, interruption(ctx, ErrNotApplied).during(s.failuresOf(claim))
 	}
 	if err := s.errorOf(ended); err != nil {

@@ -104,6 +104,18 @@ func TestCloseKeepsALockUntilItsWorkHasEnded(t *testing.T) {
 	fails(t, errorOf(client.Get(ctx, "state")), "CLIENT_CLOSED", conclave.ErrRejected)
 }
 
+func TestCloseEndsAWaitAtTheServer(t *testing.T) {
+	client, other := connect(t), connect(t)
+	held := must(other.Lock(ctx, nameOf(t)))
+	hasWaiter := func() bool { return strings.Contains(operate("lock/describe", `{"name":%q}`, nameOf(t)), "waiters") }
+	waiter := background(func() error { return errorOf(client.Lock(ctx, nameOf(t))) })
+	eventually(t, "a waiter", hasWaiter)
+	equal(t, client.Close(), nil)
+	fails(t, <-waiter, "CLIENT_CLOSED", conclave.ErrRejected)
+	eventually(t, "no waiter", func() bool { return !hasWaiter() })
+	equal(t, held.Unlock(), nil)
+}
+
 func TestAnOutageStopsWorkUnlessItRidesOut(t *testing.T) {
 	t.Parallel()
 	own := conclavetest.Start(t)

@@ -109,8 +109,16 @@ func (p *poolRole) unregister(s *shift) {
 	}
 }
 
+// valuesOf returns the channel of an item's new values, which a task does without. It needs the session's mutex.
+func valuesOf(j *job) chan []byte {
+	if j.newValues == nil {
+		j.newValues = make(chan []byte, 1)
+	}
+	return j.newValues
+}
+
 func (p *poolRole) prepare(j *job, value []byte) func() error {
-	item := &Item{Grant: j.grant, Key: j.Key(), Value: bytes.Clone(value), NewValues: j.newValues}
+	item := &Item{Grant: j.grant, Key: j.Key(), Value: bytes.Clone(value), NewValues: valuesOf(j)}
 	return func() error { return p.function(item.Context(), item) }
 }
 
@@ -148,7 +156,7 @@ func (p *poolRole) passOn(j *job, item wire.OwnedItem) {
 		s.mu.Lock()
 		isWanted := j.item.Revision == item.Revision && s.jobs[j.Assignment] == j && !j.isCalledOff
 		if ok && isWanted {
-			replace(j.newValues, bytes.Clone(value))
+			replace(valuesOf(j), bytes.Clone(value))
 		}
 		s.mu.Unlock()
 		if ok || !isWanted || !transport.Sleep(p.worker.working, core.RetryDelay) {

@@ -138,7 +138,7 @@ func (q *queueRole) unregister(s *shift) {
 
 func (q *queueRole) prepare(j *job, value []byte) func() error {
 	j.grant.taskKey = j.Key()
-	task := &Task{Grant: j.grant, Queue: j.Source, Key: j.Key(), Value: value, Attempt: int(j.item.Attempts) + 1}
+	task := &Task{Grant: j.grant, Queue: j.Source, Key: j.grant.taskKey, Value: value, Attempt: int(j.item.Attempts) + 1}
 	return func() error { return q.function(task.Context(), task) }
 }
 

@@ -20,9 +20,12 @@ const (
 )
 
 func onceSupported(ctx context.Context, attempt func() error) error {
-	giveUpAt := clock.Now() + featureLevelTimeout
-	for {
-		if err := attempt(); err == nil || Reason(err) != "NOT_YET" || clock.Now() >= giveUpAt || !transport.Sleep(ctx, core.RetryDelay) {
+	for giveUpAt := clock.Never; ; {
+		err := attempt()
+		if Reason(err) != "NOT_YET" {
+			return err
+		}
+		if giveUpAt = min(giveUpAt, clock.Now()+featureLevelTimeout); clock.Now() >= giveUpAt || !transport.Sleep(ctx, core.RetryDelay) {
 			return err
 		}
 	}

@@ -96,6 +96,9 @@ func (s *session) perform(ctx context.Context, kind string, body any) (wire.Answ
 	}
 	op, result := s.submit(kind, body)
 	ended, ok := receive(ctx, result, s.cluster.Timeout)
+	if ended.Outcome == core.Done {
+		return ended.Answer, nil
+	}
 	// An attempt that follows refusals is answered in a moment, and is the only thing that leaves the outcome open.
 	for giveUpAt := clock.Now() + 2*core.RetryDelay; !ok; ended, ok = receive(context.Background(), result, core.RetryDelay/20) {
 		s.mu.Lock()
@@ -242,6 +245,7 @@ func (s *session) stopGrants() {
 	for _, grant := range s.grants {
 		grant.stop("CLIENT_CLOSED", "the client was closed")
 	}
+	s.wake() // A grant may be waiting for a renewal.
 }
 
 // close leaves the session to expire if no server confirms its end in time.
@@ -306,14 +310,19 @@ func (s *session) wake() {
 func (s *session) advance() {
 	now := clock.Now()
 	s.core.Tick(now)
-	for _, request := range s.core.TakeRequests(now) {
+	requests := s.core.TakeRequests(now)
+	for _, request := range requests {
 		s.send(request)
 	}
 	hasEnded := s.core.HasEnded()
 	hadEnded := s.hasEnded.Swap(hasEnded)
-	for _, event := range s.core.TakeEvents() {
+	events := s.core.TakeEvents()
+	for _, event := range events {
 		s.dispatch(event)
 	}
+	// The core uses both lists again, which must not keep large values alive.
+	clear(requests)
+	clear(events)
 
 	mayWork := !hasEnded && now < s.core.WorkUntil()
 	hasChanged := mayWork != s.couldWork || hasEnded != hadEnded

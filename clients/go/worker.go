@@ -71,7 +71,7 @@ type job struct {
 	item        wire.OwnedItem
 	grant       *Grant // once the work has started
 	isCalledOff bool
-	newValues   chan []byte // of an item
+	newValues   chan []byte // see valuesOf
 }
 
 type outcome struct {
@@ -145,7 +145,7 @@ func (w *worker) anyRun() chan struct{} {
 func (w *worker) onChange(s *shift, change core.Change) {
 	switch j := s.jobs[change.Assignment]; {
 	case change.Kind == core.ItemAssigned:
-		w.start(&job{Assignment: change.Assignment, shift: s, item: change.Item, newValues: make(chan []byte, 1)})
+		w.start(&job{Assignment: change.Assignment, shift: s, item: change.Item})
 	case j == nil:
 	case change.Kind == core.ItemLost:
 		j.callOff((*Grant).lose, "NOT_OWNER", "this worker no longer owns it")
@@ -278,6 +278,9 @@ func contain(call func() error) <-chan error {
 
 func (w *worker) await(j *job, call func() error) (ranTooLong bool, failure error) {
 	returned := contain(call)
+	if w.runMax == clock.Never {
+		return false, <-returned
+	}
 	limit := time.NewTimer(w.runMax)
 	defer limit.Stop()
 	select {

@@ -58,6 +58,7 @@ func (a *Assignments) Apply(update ItemsUpdated) (changes []Change) {
 		return r.revision <= update.Revision
 	})
 	items := update.Items
+	changes = slices.Grow(changes, len(items.Yours))
 	identify := func(item wire.OwnedItem) Assignment { return Assignment{items.Pool, item.Item, int64(item.Token)} }
 	lose := func(assignment Assignment) {
 		delete(a.known, assignment)

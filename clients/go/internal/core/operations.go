@@ -26,6 +26,7 @@ const (
 // comes before its claim's answer is kept until then, and one from before the claim's revision is dropped.
 type Operations struct {
 	events        []Event
+	due           []Request // only for its room
 	hasEnded      bool
 	lastSequence  uint64
 	givingBack    []*Operation // These wait for a number, and go first.
@@ -48,10 +49,10 @@ type overtaken struct {
 	renewals int
 }
 
-// TakeEvents returns what the application must hear.
+// TakeEvents returns what the application must hear. The list is valid until the core is next changed.
 func (o *Operations) TakeEvents() []Event {
 	events := o.events
-	o.events = nil
+	o.events = events[:0]
 	return events
 }
 
@@ -179,11 +180,15 @@ func (o *Operations) lineUp(op *Operation) {
 
 func takeFirst(line *[]*Operation) *Operation {
 	op := (*line)[0]
-	(*line)[0], *line = nil, (*line)[1:]
+	if (*line)[0] = nil; len(*line) == 1 {
+		*line = (*line)[:0] // The next operation takes this room.
+	} else {
+		*line = (*line)[1:]
+	}
 	return op
 }
 
-func (o *Operations) takeDue(now clock.Instant) (due []Request) {
+func (o *Operations) takeDue(now clock.Instant) []Request {
 	for len(o.refused) > 0 && o.refused[0].retryAt <= now {
 		o.lineUp(takeFirst(&o.refused))
 	}
@@ -203,14 +208,15 @@ func (o *Operations) takeDue(now clock.Instant) (due []Request) {
 			o.unanswered = append(o.unanswered, op)
 		}
 	}
+	o.due = o.due[:0]
 	for _, op := range o.unanswered {
 		if op.Stage == Ready && op.retryAt <= now {
 			op.Stage, op.followsDoubt = Sent, op.attemptsInDoubt > 0
 			op.attemptsInDoubt++
-			due = append(due, op.Request)
+			o.due = append(o.due, op.Request)
 		}
 	}
-	return due
+	return o.due
 }
 
 func (o *Operations) isWindowFull() bool {

@@ -77,7 +77,7 @@ func (s *Session) Close() {
 	}
 }
 
-// TakeRequests returns what must be sent now.
+// TakeRequests returns what must be sent now. The list is valid until the next call.
 func (s *Session) TakeRequests(now clock.Instant) []Request {
 	switch {
 	case !s.NeedsServer(), !s.IsAttached && now < s.attachAt, s.isCloseSent:
