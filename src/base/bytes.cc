@@ -38,6 +38,12 @@ void ByteWriter::varint(uint64_t value) {
 }
 
 uint64_t ByteReader::varint() {
+  // Most are sizes and zeros.
+  if (!rest_.empty() && static_cast<uint8_t>(rest_.front()) < 0x80) [[likely]] {
+    const auto value = static_cast<uint8_t>(rest_.front());
+    rest_.remove_prefix(1);
+    return value;
+  }
   constexpr size_t kBytesMax = 10;
   const size_t available = std::min(rest_.size(), kBytesMax);
   const char* const bytes = rest_.data();
