@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <memory>
 
 #include "node/replica.h"
 
@@ -16,8 +17,8 @@ void WatchHeartbeat::begin() {
   if (!std::exchange(may_begin_, false)) return;
   const std::string_view asked = wire_.header(net::kHeartbeatHeader);
   uint32_t milliseconds = 0;
-  const char* const end = asked.data() + asked.size();
-  if (std::from_chars(asked.data(), end, milliseconds).ptr != end || milliseconds == 0) return;
+  const char* const end = std::to_address(asked.end());
+  if (std::from_chars(std::to_address(asked.begin()), end, milliseconds).ptr != end || milliseconds == 0) return;
   interval_ = std::max<Duration>(std::chrono::milliseconds(milliseconds), kWatchHeartbeatIntervalMin);
   context_.timers().set(*this, context_.now() + interval_);
 }

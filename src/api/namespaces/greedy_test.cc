@@ -40,7 +40,7 @@ constexpr std::array kProtocolNames = {"Grpc", "Json", "Batch"};
 struct Manner {
   std::string_view name;
   size_t calls = 200;
-  bool has_rates = true;  // Low rates would hide what the quota and the budget let through.
+  bool has_rates = true;      // Low rates would hide what the quota and the budget let through.
   bool has_own_quota = true;  // If not, the cluster's is what limits the team.
   bool is_padded = false;
   bool reads = true;

@@ -31,10 +31,10 @@ struct Queues::Command {
   const keyspace::View& view;
   uint64_t feature_level = 0;
   CommandBuilder builder;
-  size_t events_left = 0;                             // the number of events that still fit
-  std::set<LeaseId> guarded_consumers;                // the consumers whose records are already guarded
-  std::set<std::string> dead_letters;                 // the keys that the command writes in dead-letter queues
-  std::set<const Queue*> without_probes;              // the queues in which no probe is due
+  size_t events_left = 0;                 // the number of events that still fit
+  std::set<LeaseId> guarded_consumers;    // the consumers whose records are already guarded
+  std::set<std::string> dead_letters;     // the keys that the command writes in dead-letter queues
+  std::set<const Queue*> without_probes;  // the queues in which no probe is due
   RunChanges runs{view, feature_level};
 };
 
@@ -127,6 +127,7 @@ void Queues::assign_in_turns(Command& out) {
     std::deque<std::string>& names = line->second;
     if (assign_next(names.front(), out)) {
       last_served_namespace_ = line->first;
+      if (delivery_rates_.contains(line->first)) last_paid_queues_[line->first] = names.front();
       continue;
     }
     queues_to_plan_.erase(names.front());
@@ -181,23 +182,25 @@ bool Queues::may_start(const Command& out, const QueueMap::value_type& entry) {
 Queues::Choice Queues::choose_for_set_aside(LeaseId lease, QueueMap::value_type& entry, const Command& out) {
   using enum Backlog::Kind;
   const auto& [name, queue] = entry;
-  Choice choice{.queue = &entry, .task = queue.waiting.next(kFresh, kFresh).task, .reluctance = kLastChoice};
-  if (choice.task != nullptr) return choice;
+  const Choice fresh{.queue = &entry, .task = queue.waiting.next(kFresh, kFresh).task, .reluctance = kLastChoice};
   if (const Instant rested_at = queue.failures.rested_at(lease); out.now < rested_at) {
-    rate_deadlines_.emplace(rested_at, name);
-    return {};
+    if (fresh.task == nullptr) rate_deadlines_.emplace(rested_at, name);
+    return fresh;
   }
+  Choice choice = fresh;
   choice.task = queue.waiting.longest_ready_retry();
   const Task* const suspect = queue.waiting.next(kSuspect, kSuspect).task;
   if (suspect != nullptr && consumers_.at(lease).tasks < queue.waiting.runs_among_max_of(*suspect) &&
       (choice.task == nullptr || suspect->ready_at < choice.task->ready_at)) {
     choice.task = suspect;
   }
-  if (choice.task == nullptr || out.feature_level >= kWorkersFeatureLevel) return choice;
+  // Fresh tasks that are postponed again and again clear no worker, so they must not always come first.
+  if (choice.task == nullptr || (fresh.task != nullptr && fresh.task->ready_at <= choice.task->ready_at)) return fresh;
+  if (out.feature_level >= kWorkersFeatureLevel) return choice;
   // The worker's server may be of release 0.4, which would charge its failure.
   const std::optional<keyspace::KeyValue> task = out.view.get(item_key(name, choice.task->name));
   const uint32_t attempts = task ? record_with_loss(out.view, entry, *task).value_or(TaskRecord()).attempts : 0;
-  return attempts > 0 && attempts + 1 >= attempts_max_of(queue.settings) ? Choice() : choice;
+  return attempts > 0 && attempts + 1 >= attempts_max_of(queue.settings) ? fresh : choice;
 }
 
 bool Queues::assign_probe(QueueMap::value_type& entry, Command& out) {
@@ -347,7 +350,6 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
   if (RateLimit* const rate = delivery_rate_of(out.view, name); rate != nullptr && found) {
     // A larger value is not sent with its task.
     if (found->value.size() <= kTaskBytesMax) rate->pay(out.now, found->value.size());
-    last_paid_queues_[id_of(out.view.namespaces().of_name(name))] = name;
   }
   out.runs.on_start({.queue = name, .task = task.name});
   in_flight_changes_.push_back(

@@ -42,7 +42,7 @@ class Backlog {
   enum class Kind : uint8_t {
     kFresh,  // no attempt has failed
     kRetry,
-    kSuspect,    // it has a `runs_among_max`, and so needs a worker that is nearly idle
+    kSuspect,  // it has a `runs_among_max`, and so needs a worker that is nearly idle
   };
   static constexpr size_t kKindCount = 3;
 
@@ -129,7 +129,7 @@ class Backlog {
   std::map<Instant, size_t> ready_counts_;  // the waiting tasks, by their ready_at
   std::map<Task, uint32_t> suspects_;       // with their runs_among_max
   std::map<std::tuple<Instant, Revision, std::string_view>, const Task*>
-      retries_;  // by ready_at; they point into lines_
+      retries_;                                // by ready_at; they point into lines_
   std::map<std::string, Revision> postponed_;  // the revisions that these tasks have in place of `created`
   size_t size_ = 0;
   uint64_t start_count_ = 0;

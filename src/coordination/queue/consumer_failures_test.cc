@@ -162,6 +162,16 @@ TEST_F(FailingConsumersTest, PostponedTasksTakeTurnsWithYoungerOnes) {
   }
 }
 
+TEST_F(FailingConsumersTest, PostponedTasksKeepNoRetryFromAWorkerThatIsSetAside) {
+  begin();
+  put("q/parent");
+  (void)fail_for(500ms);
+  put("q/poll");
+  backend_.advance(2s);
+  (void)postpone("poll", 0);
+  EXPECT_EQ(task_of(1), "parent");
+}
+
 TEST_F(FailingConsumersTest, AnEmptyTakeDoesNotSetTheOnlyWorkerAside) {
   set(R"({"backoff_ms":100,"backoff_max_ms":100})");
   (void)consume(1, 1);
