@@ -257,11 +257,14 @@ void Queues::refresh_task(const keyspace::View& view, const PendingChange& chang
   if (found == queues_.end()) return;
   Queue& queue = found->second;
   const std::string& name = changed.task;
-  const std::optional<keyspace::KeyValue> key = view.get(item_key(changed.queue, name));
+  const std::string owner_key = ownership_key(changed.queue, name);
+  const std::optional<keyspace::KeyValue> key = view.get(ByteView(owner_key).substr(kOwnershipKeyPrefix.size()));
   const std::optional<keyspace::KeyValue> task = is_task(key) ? key : std::nullopt;
-  const std::optional<keyspace::KeyValue> owner = view.get(ownership_key(changed.queue, name));
-  const bool was_running = task && !owner && queue.running.contains(name);
-  refresh_owner(view, *found, name, task, owner);
+  const bool was_running = queue.running.contains(name);
+  // A task that the last revision has created cannot have been assigned yet, and a search that misses is the slowest.
+  const bool is_new = queue.is_loaded && !was_running && changed.created == view.revision();
+  const std::optional<keyspace::KeyValue> owner = is_new ? std::nullopt : view.get(owner_key);
+  if (!is_new) refresh_owner(view, *found, name, task, owner);
   queues_to_plan_.insert(found->first);
 
   // A loss is over when the task runs again, and does not concern a task that was put since.

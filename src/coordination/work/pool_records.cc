@@ -1,6 +1,7 @@
 #include "coordination/work/pool_records.h"
 
 #include <algorithm>
+#include <cstring>
 
 #include <fmt/format.h>
 #include <google/protobuf/util/json_util.h>
@@ -66,8 +67,10 @@ std::string worker_group_name(ByteView pool) {
 }
 
 std::optional<PoolItemName> parse_item_key(ByteView key) {
-  const size_t slash = key.rfind('/');
-  if (slash == ByteView::npos || slash == 0 || slash + 1 == key.size()) return std::nullopt;
+  // rfind() compares byte by byte, and this runs several times for each event.
+  const auto* const found = key.empty() ? nullptr : static_cast<const char*>(memrchr(key.data(), '/', key.size()));
+  const size_t slash = found == nullptr ? 0 : static_cast<size_t>(found - key.data());
+  if (slash == 0 || slash + 1 == key.size()) return std::nullopt;
   return PoolItemName{.pool = key.substr(0, slash), .item = key.substr(slash + 1)};
 }
 

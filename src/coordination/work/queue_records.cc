@@ -7,6 +7,8 @@
 #include "coordination/common/timer_record.h"
 #include "coordination/work/pool_records.h"
 
+#include <algorithm>
+
 namespace conclave::coordination {
 namespace {
 
@@ -18,6 +20,16 @@ constexpr std::string_view kNulSeparator("\0", 1);
 // Returns whether a record with this create revision applies to the task.
 bool record_applies_to(Revision created, const keyspace::KeyValue& task) {
   return created == Revision() || created == task.create;
+}
+
+// Every server looks for several records of each task, which seldom exist. So their keys are built on the stack.
+const keyspace::Record* record_of_task(const keyspace::View& view, std::string_view records, ByteView queue,
+                                       const keyspace::KeyValue& task) {
+  fmt::memory_buffer key;
+  key.resize(records.size() + task.key.size());
+  std::ranges::copy(task.key, std::ranges::copy(records, key.begin()).out);
+  key[records.size() + queue.size()] = kNulSeparator.front();
+  return view.system_record({key.data(), key.size()});
 }
 
 }  // namespace
@@ -163,7 +175,7 @@ bool decode(ByteView bytes, TaskRecord& out) {
 }
 
 std::optional<TaskRecord> find_task_record(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task) {
-  const keyspace::Record* const found = view.system_record(task_record_key(queue, task_name_of(queue, task)));
+  const keyspace::Record* const found = record_of_task(view, kTaskRecordPrefix, queue, task);
   TaskRecord record;
   if (found == nullptr || !decode(found->value, record)) return std::nullopt;
   const bool applies = record.as_of == Revision() ? record_applies_to(record.created, task) : task.mod <= record.as_of;
@@ -219,8 +231,7 @@ bool delay_applies_to(std::string_view records, ByteView value, const keyspace::
 
 bool is_delayed(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task) {
   const auto is_delayed_by = [&](std::string_view records) {
-    const keyspace::Record* const found =
-        view.system_record(record_key_of_task(records, {.queue = queue, .task = task_name_of(queue, task)}));
+    const keyspace::Record* const found = record_of_task(view, records, queue, task);
     return found != nullptr && delay_applies_to(records, found->value, task);
   };
   return is_delayed_by(kTaskTimerPrefix) || is_delayed_by(kDelayRecordPrefix);

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <bit>
+#include <cstring>
 #include <iterator>
 #include <new>
 
@@ -10,6 +11,17 @@
 #include "keyspace/store/key_tree_node.h"
 
 namespace conclave::keyspace {
+namespace {
+
+// Tasks and claims differ in their ends. Keys that do not only miss the cache of recent keys.
+uint64_t hash_of_end(ByteView key) {
+  std::array<uint64_t, 3> words{};
+  if (key.size() < sizeof(words)) return hash_bytes(key, 0);
+  std::memcpy(words.data(), &key[key.size() - sizeof(words)], sizeof(words));
+  return mix64((words[0] * 0x9e3779b97f4a7c15) + std::rotl(words[1], 29) + words[2] + (key.size() << 20));
+}
+
+}  // namespace
 
 namespace {
 
@@ -87,7 +99,7 @@ void KeyTree::free_separator(Separator* separator) {
 }
 
 Key* KeyTree::find(ByteView key) const {
-  const uint64_t hash = hash_bytes(key, 0);
+  const uint64_t hash = hash_of_end(key);
   RecentKey& recent = recent_key_for(hash);
   if (recent.hash == hash && recent.key != nullptr && recent.key->bytes() == key) return recent.key;
   const void* node = root_;
@@ -409,7 +421,7 @@ void KeyTree::insert(Path& path, Key* key, int64_t create) {
   open_gap(leaf->keys, leaf->count, at);
   open_gap(leaf->create_revisions, leaf->count, at);
   open_gap(leaf->lease_depths, leaf->count, at);
-  const uint64_t hash = hash_bytes(bytes, 0);
+  const uint64_t hash = hash_of_end(bytes);
   recent_key_for(hash) = {.hash = hash, .key = key};
   ++leaf->count;
   leaf->keys[at] = key;
@@ -485,7 +497,7 @@ void KeyTree::erase(Path& path) {
   Leaf* leaf = path.leaf_;
   ASSERT(leaf->create_revisions[path.index_in_leaf_] == 0);
   --size_;
-  recent_key_for(hash_bytes(leaf->bytes(path.index_in_leaf_), 0)) = {};
+  recent_key_for(hash_of_end(leaf->bytes(path.index_in_leaf_))) = {};
   close_gap(leaf->key_heads, leaf->count, path.index_in_leaf_);
   close_gap(leaf->keys, leaf->count, path.index_in_leaf_);
   close_gap(leaf->create_revisions, leaf->count, path.index_in_leaf_);
