@@ -1,6 +1,7 @@
 """Checks the service with which the guides for Go and Java begin."""
 import os
 import signal
+import time
 from collections.abc import Sequence
 
 from harness.calls import call, encoded
@@ -14,7 +15,9 @@ def check_mailer(command: Sequence[object], endpoint: str) -> None:
         # A shell's background job ignores SIGINT, and a JVM leaves it at that.
         with Child(["env", "--default-signal=INT", *command], env=os.environ | {"CONCLAVE_ENDPOINTS": endpoint}) as mailer:
             mailer.wait_for(f"sending {name}")
-            for number in signals:
+            mailer.signal(signals[0])
+            for number in signals[1:]:
+                time.sleep(2.5)  # Signals within a second count as one.
                 mailer.signal(number)
             assert mailer.wait() in codes, mailer.output()
             is_done = "kvs" not in call(endpoint, "/v3/kv/range", key=encoded(f"emails/{name}"))
