@@ -1,6 +1,5 @@
 #include "api/call/call.h"
 
-#include <algorithm>
 #include <charconv>
 #include <deque>
 #include <utility>
@@ -12,7 +11,6 @@
 #include "base/assert.h"
 #include "base/mark.h"
 #include "conclave/v1/session.pb.h"
-#include "keyspace/commands/purpose.h"
 #include "node/replica.h"
 
 namespace conclave::api {
@@ -23,13 +21,6 @@ using keyspace::ErrorId;
 constexpr std::string_view kMinRevisionHeader = "conclave-min-revision";
 // A change whose client hung up, or that timed out, may still take effect.
 constexpr std::string_view kUnknownVerdict = "unknown";
-
-// A waiting read has its objects, its request, and that request's parsed form, which is larger if the keys are short.
-constexpr size_t kWaitingReadBytes = size_t{3} << 10;
-constexpr size_t kParsedRequestFactor = 16;
-constexpr size_t kParsedRequestBytesMax = size_t{2} << 20;
-// A read of keys with a smaller request is counted only once it waits for its rate or for room, which few do.
-constexpr size_t kUncountedReadBytesMax = 256;
 
 bool fails_fast(Context& context, const net::ServerCall& wire) {
   return !context.role().has_leader() && context.is_cut_off() && asks_to_fail_fast(wire);
@@ -171,7 +162,7 @@ class Call::LateAnswer final : public Job {
   LateAnswer(Call& call, net::ServerCall& wire, std::string message)
       : call_(call), wire_(wire), message_(std::move(message)) {
     call.hold_.keep(message_.size());
-    call.context_.jobs().start(*this, call.payer_);
+    call.context_.jobs().start(*this, call.accounting_.payer());
   }
   void cancel() {
     call_.context_.jobs().stop(*this);
@@ -179,8 +170,8 @@ class Call::LateAnswer final : public Job {
   }
   bool run(uint32_t& /*units*/) override {
     cancel();
-    call_.unpaid_bytes_ += std::ssize(message_);
-    call_.pay_for_output();
+    call_.accounting_.count_output(message_.size());
+    call_.accounting_.pay_for_output();
     wire_.send(std::move(message_));
     wire_.finish({});
     return true;
@@ -200,7 +191,7 @@ Call::Call(Context& context, net::ServerCall& wire, const Method& method)
       method_(method),
       started_at_(context.now()),
       caller_(context.gate().identify(wire)),
-      is_read_(method.has(kReadOnly)),
+      accounting_(context, method),
       share_(wire.answer_share()),
       hold_(share_, [this] { on_drained(); }) {
   ++context_.metrics().calls_open;
@@ -239,7 +230,7 @@ void Call::finish(const net::GrpcStatus& status) {
 
 void Call::close(bool succeeded) {
   hold_.release();
-  if (kept_request_account_) kept_request_account_->kept_request_bytes -= kept_request_bytes_;
+  accounting_.release_request();
   if (held_requests_) held_requests_->close();
   if (audit_event_) {
     if (audit_event_->verdict.empty()) audit_event_->verdict = succeeded ? "done" : "failed";
@@ -280,7 +271,7 @@ bool Call::has_room(net::AnswerHold::Need need) {
   if (!server_call_->has_room()) return false;
   // A reservation is of no use to anybody until it is filled, so it does not wait for the client.
   if (need.bytes == 0 && server_call_->queued_bytes() >= kStreamBytesQueuedMax) return false;
-  set_payer(payer_);
+  join_payer();
   return hold_.take_or_wait(need);
 }
 
@@ -289,35 +280,27 @@ bool Call::has_room_for_finished(size_t bytes) const {
 }
 
 net::ServerCall& Call::output(size_t bytes) {
-  set_payer(payer_);
-  unpaid_bytes_ += static_cast<int64_t>(bytes);
+  join_payer();
+  accounting_.count_output(bytes);
   return *server_call_;
-}
-
-void Call::pay_for_output() {
-  if (unpaid_bytes_ > 0)
-    context_.accounts().charge_read_bytes(payer_, static_cast<uint64_t>(std::exchange(unpaid_bytes_, 0)));
 }
 
 void Call::answer(std::string message) {
   hold_.release();
-  set_payer(payer_);
+  join_payer();
   if (!has_room_for_finished(message.size())) {
-    if (is_read_) return fail_before_handling(ErrorId::kTooManyRequests);
+    if (accounting_.is_read()) return fail_before_handling(ErrorId::kTooManyRequests);
     return fail(ErrorId::kAppliedButResponseTooLarge);
   }
-  // A lock's grant does not wait for the read rate, because a client that gave up meanwhile would keep the lock.
-  const bool must_pay = !is_in_slice_ &&
-                        (is_read_ || method_.has(kReturnsValues) || method_.quota_class == QuotaClass::kData) &&
-                        std::cmp_greater(unpaid_bytes_ + std::ssize(message), net::kTinyAnswerBytesMax);
-  if (must_pay && context_.accounts().read_delayed_until(payer_)) {
+  const bool must_pay = accounting_.must_pay_for_answer(message.size());
+  if (must_pay && accounting_.is_over_read_rate()) {
     net::ServerCall& wire = leave_wire(0);
     close(true);
     late_answer_ = std::make_unique<LateAnswer>(*this, wire, std::move(message));
     return;
   }
   send_message(std::move(message));
-  if (must_pay) pay_for_output();
+  if (must_pay) accounting_.pay_for_output();
   finish({});
 }
 
@@ -341,57 +324,42 @@ void Call::on_half_close() {
 access::Check Call::check_access(ByteView message) {
   access::Check check = check_caller();
   if (!check.allows_everything()) method_.permission(check, message);
-  if (context_.accounts().has_namespaces() && is_read_) check_namespace(check, message);
+  if (context_.accounts().has_namespaces() && accounting_.is_read()) check_namespace(check, message);
   return check;
 }
 
 void Call::check_namespace(access::Check& check, ByteView message) {
   const keyspace::NamespaceId id =
       check_keys(context_.keyspace(), check, [&](access::Check& keys) { method_.permission(keys, message); });
-  if (!payer_.is_set()) payer_ = id;
+  if (!accounting_.payer().is_set()) accounting_.set_payer(id);
 }
 
 void Call::set_payer(keyspace::NamespaceId payer) {
-  payer_ = payer;
-  if (share_ != nullptr) share_->join(payer.value());
+  accounting_.set_payer(payer);
+  join_payer();
+}
+
+void Call::join_payer() {
+  if (share_ != nullptr) share_->join(accounting_.payer().value());
 }
 
 void Call::find_payer() {
-  payer_ = {};
+  accounting_.set_payer({});
   if (!saved_request_ || !context_.accounts().has_namespaces()) return;
   access::Check check = check_caller();
   check_namespace(check, *saved_request_);
 }
 
 bool Call::continue_as_read() {
-  is_read_ = true;
+  accounting_.treat_as_read();
   find_payer();
   return count_kept_request(saved_request_->size());
 }
 
-// A call keeps its request while it waits, as for the read rate, for room or for a lock.
 bool Call::count_kept_request(size_t bytes) {
-  const size_t uncounted = method_.has(kKeepsNoRequest) ? kUncountedReadBytesMax : keyspace::kCompletionRequestBytesMax;
-  if (bytes <= uncounted || (!is_read_ && !payer_.is_set())) return true;
-  if (keeps_too_much()) {
-    fail_before_handling(ErrorId::kTooManyRequests);
-    return false;
-  }
-  set_kept_bytes(bytes);
-  if (is_read_) unpaid_bytes_ += static_cast<int64_t>(bytes);
-  return true;
-}
-
-void Call::set_kept_bytes(size_t bytes) {
-  if (is_read_) bytes += kWaitingReadBytes + std::min(kParsedRequestFactor * bytes, kParsedRequestBytesMax);
-  if (!kept_request_account_) kept_request_account_ = context_.accounts().of(payer_);
-  kept_request_account_->kept_request_bytes += bytes - std::exchange(kept_request_bytes_, bytes);
-}
-
-// It leaves out this call, so that no request is too large by itself.
-bool Call::keeps_too_much() const {
-  const size_t budget = std::min(context_.gate().response_room(), net::AnswerBudget::kBytesMax);
-  return context_.accounts().of(payer_)->kept_request_bytes > budget / 4 + kept_request_bytes_;
+  if (accounting_.try_keep_request(bytes)) return true;
+  fail_before_handling(ErrorId::kTooManyRequests);
+  return false;
 }
 
 bool Call::wants_upload() {
@@ -412,8 +380,10 @@ void Call::count_if_limit(const v1::Error& error) {
 }
 
 void Call::admit(ByteView message, const access::Check& check) {
-  if (!is_read_) payer_ = check.is_root() ? keyspace::NamespaceId() : check.namespace_id();
-  if (!saved_request_ && (is_read_ || !method_.has(kKeepsNoRequest)) && !count_kept_request(message.size())) return;
+  if (!accounting_.is_read()) accounting_.set_payer(check.is_root() ? keyspace::NamespaceId() : check.namespace_id());
+  if (!saved_request_ && (accounting_.is_read() || !method_.has(kKeepsNoRequest)) &&
+      !count_kept_request(message.size()))
+    return;
   if (!saved_request_ && !method_.has(kKeepsNoRequest)) {
     save_request(message);
     if (method_.has(kAudited)) {

@@ -13,6 +13,7 @@
 #include <optional>
 #include <string>
 
+#include "api/call/call_accounting.h"
 #include "api/call/context.h"
 #include "api/common/methods.h"
 #include "api/common/status.h"
@@ -49,7 +50,9 @@ class Call : public net::CallHandler, public Waiter {
 
   // ---- Namespaces ----
   // Returns the namespace that pays for the call's reads and watches: the caller's, or else that of its first key.
-  [[nodiscard]] keyspace::NamespaceId payer() const { return is_read_ ? payer_ : keyspace::NamespaceId(); }
+  [[nodiscard]] keyspace::NamespaceId payer() const {
+    return accounting_.is_read() ? accounting_.payer() : keyspace::NamespaceId();
+  }
   // Counts the error if it is a refusal by the caller's limit of pools or queues.
   void count_if_limit(const v1::Error& error);
 
@@ -119,11 +122,9 @@ class Call : public net::CallHandler, public Waiter {
   class HeldRequests;
   class LateAnswer;
   [[nodiscard]] net::ServerCall& output(size_t bytes);
-  void pay_for_output();
+  void join_payer();
   // Returns false if it has ended the call.
   [[nodiscard]] bool count_kept_request(size_t bytes);
-  void set_kept_bytes(size_t bytes);
-  [[nodiscard]] bool keeps_too_much() const;
   net::ServerCall& leave_wire(uint32_t code);
   [[nodiscard]] access::Check check_access(ByteView message);
   void check_namespace(access::Check& check, ByteView message);
@@ -139,15 +140,10 @@ class Call : public net::CallHandler, public Waiter {
   const Method& method_;
   Instant started_at_;
   Caller caller_;
-  keyspace::NamespaceId payer_;
-  bool is_read_;
-  bool is_in_slice_ = false;  // it has just had its turn at the read rate
-  int64_t unpaid_bytes_ = 0;  // what it has sent, less what its work has cost the read rate
+  CallAccounting accounting_;
   net::AnswerShare* const share_;
   net::AnswerHold hold_;
   std::unique_ptr<LateAnswer> late_answer_;
-  std::shared_ptr<Account> kept_request_account_;  // null unless the request is large, or is a read that waits
-  size_t kept_request_bytes_ = 0;
   std::optional<std::string> saved_request_;
   std::unique_ptr<HeldRequests> held_requests_;  // null until a request has to wait
   std::unique_ptr<AuditEvent> audit_event_;      // to be recorded when the call ends

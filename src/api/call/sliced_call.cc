@@ -9,12 +9,12 @@ void SlicedCall::start_slices(uint32_t units_max) {
   Jobs& jobs = context().jobs();
   const uint32_t share = std::min(jobs.units_left_for(payer()), units_max);
   uint32_t units = share;
-  const bool done = (share > 0 || !is_read_) && run(units);
+  const bool done = (share > 0 || !accounting_.is_read()) && run(units);
   jobs.spend(payer(), share - units);
   if (!is_open()) return;
-  if (is_read_) {
-    set_kept_bytes(saved_request().size());
-    if (keeps_too_much() && context().accounts().read_delayed_until(payer()))
+  if (accounting_.is_read()) {
+    accounting_.keep_request(saved_request().size());
+    if (accounting_.payer_keeps_too_much() && accounting_.is_over_read_rate())
       return fail_before_handling(keyspace::ErrorId::kTooManyRequests);
   }
   if (!done) jobs.start(*this, payer());
@@ -22,10 +22,10 @@ void SlicedCall::start_slices(uint32_t units_max) {
 
 bool SlicedCall::run(uint32_t& units) {
   // A call that changes something has a small answer, and may be giving something back.
-  if (!is_read_) return build(units);
+  if (!accounting_.is_read()) return build(units);
   if (!has_room(need())) {
     // A large answer may have begun, and the connections that hold up many of those are closed.
-    if (!need().is_large && keeps_too_much()) {
+    if (!need().is_large && accounting_.payer_keeps_too_much()) {
       fail_before_handling(keyspace::ErrorId::kTooManyRequests);
       return true;
     }
@@ -34,11 +34,9 @@ bool SlicedCall::run(uint32_t& units) {
     return true;
   }
   const uint32_t before = units;
-  is_in_slice_ = true;
+  accounting_.begin_slice();
   const bool done = build(units);
-  is_in_slice_ = false;
-  unpaid_bytes_ -= static_cast<int64_t>((before - units) * kBytesPerReadUnit);
-  pay_for_output();
+  accounting_.end_slice(before - units);
   return done;
 }
 
