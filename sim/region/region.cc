@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <utility>
-#include <variant>
 
 #include "api/service.h"
 #include "base/assert.h"
@@ -43,25 +42,6 @@ raft::DurableState log_after(LogIndex index) {
   return log;
 }
 
-// No run is long enough for a snapshot, so the log only grows.
-void persist(const wal::Batch& batch, raft::DurableState& log) {
-  for (const wal::Operation& operation : batch.operations()) {
-    if (operation.kind == wal::ChangeKind::kEntries) {
-      log.entries.erase(log.entries.lower_bound(operation.index), log.entries.end());
-      log.entries[operation.index] = {
-          .index = operation.index, .term = operation.term, .type = operation.type, .payload = operation.payload};
-    } else if (operation.kind == wal::ChangeKind::kVote) {
-      log.vote = {.term = operation.term,
-                  .candidate = NodeId(operation.candidate),
-                  .incarnation = Incarnation(operation.incarnation),
-                  .has_promised_not_to_vote = operation.has_promised_not_to_vote};
-    } else {
-      ASSERT(operation.kind == wal::ChangeKind::kCommit);
-      log.commit = std::max(log.commit, operation.index);
-    }
-  }
-}
-
 }  // namespace
 
 void RegionCall::send_request(const std::string& message) {
@@ -88,27 +68,11 @@ std::unique_ptr<keyspace::Keyspace> load_state(const std::string& saved) {
   return keyspace;
 }
 
-struct Region::Server final : node::ReplicaHost, api::Waiter {
-  Server(Region& owner, size_t number) : region(owner), index(number) {}
-
-  void store(node::StorageJob job) override {
-    if (auto* write = std::get_if<node::PersistJob>(&job)) writes.push_back(std::move(*write));
-  }
-  void send(NodeId to, env::Lane, std::string frame) override {
-    region.frames_.push_back({.from = index, .to = to.value() - 1, .bytes = std::move(frame)});
-  }
+struct Region::Server final : node::testing::InMemoryServer, api::Waiter {
   void on_applied(node::RequestId /*id*/, const keyspace::Reply& /*reply*/) override {}
   void on_refused(node::RequestId /*id*/, keyspace::ErrorId /*error*/) override {}
-  void on_diverged(LogIndex) override { UNREACHABLE(); }
-  void on_unsupported_feature_level(uint64_t) override { UNREACHABLE(); }
 
-  Region& region;
-  const size_t index;
   Instant cut_off_until{};
-  BootNumber boot;
-  raft::DurableState log;
-  std::vector<node::PersistJob> writes;
-  std::unique_ptr<node::Replica> replica;
   std::unique_ptr<api::Service> service;
 };
 
@@ -117,24 +81,25 @@ Region::Region(env::Clock& clock, std::string saved, uint64_t seed, keyspace::Cl
       saved_(std::move(saved)),
       seed_(seed),
       history_(history.id == 0 ? keyspace::ClusterHistory{.id = seed | 1} : history) {
-  for (size_t index = 0; index <= kStandby; ++index)
-    start(*servers_.emplace_back(std::make_unique<Server>(*this, index)));
+  for (size_t index = 0; index <= kStandby; ++index) {
+    Server& server = *servers_.emplace_back(std::make_unique<Server>());
+    server.id = member_of(index);
+    server.network = &frames_;
+    start(server);
+  }
 }
 
 void Region::start(Server& server) {
   std::unique_ptr<keyspace::Keyspace> state = load_state(saved_);
-  if (server.boot == BootNumber()) server.log = log_after(state->applied());
-  node::ReplicaOptions options;
-  options.raft.group = kRegionGroup;
-  options.raft.self = member_of(server.index);
-  options.raft.seed = seed_ + server.index + server.boot.value() * (kStandby + 1);
-  options.raft.boot = server.boot = server.boot.next();
-  server.replica = std::make_unique<node::Replica>(options, server.log.recover(), std::move(state), server);
+  if (server.boot == BootNumber()) server.durable = log_after(state->applied());
+  const uint64_t seed = seed_ + index_of(server.id) + server.boot.value() * (kStandby + 1);
+  server.boot = server.boot.next();
+  server.make_replica({}, seed, server.durable.recover(), std::move(state));
   api::ServiceOptions service{.cluster = ClusterId(history_.id),
                               .generation = [this] { return history_.generation; },
-                              .self = options.raft.self,
-                              .seed = options.raft.seed};
-  service.access = seeded_access_options(options.raft.seed);
+                              .self = server.id,
+                              .seed = seed};
+  service.access = seeded_access_options(seed);
   server.service = std::make_unique<api::Service>(std::move(service), *server.replica, clock_);
   server.replica->set_clients(*server.service);
   server.replica->start(clock_.now());
@@ -149,8 +114,7 @@ void Region::crash(size_t server) {
     return true;
   });
   servers_[server]->service.reset();
-  servers_[server]->replica.reset();
-  servers_[server]->writes.clear();
+  servers_[server]->crash();
   start(*servers_[server]);
 }
 
@@ -164,19 +128,16 @@ Region::~Region() {
 void Region::step() {
   const Instant now = clock_.now();
   idle_workers_.look(now, keyspace::KeyspaceView(newest_keyspace()));
-  for (const Frame& frame : std::exchange(frames_, {})) {
-    if (now < std::max(servers_[frame.from]->cut_off_until, servers_[frame.to]->cut_off_until)) continue;
-    servers_[frame.to]->replica->on_frame(now, member_of(frame.from), frame.bytes);
+  for (const node::testing::SentFrame& frame : std::exchange(frames_, {})) {
+    const Server& to = *servers_[index_of(frame.to)];
+    if (now < std::max(servers_[index_of(frame.from)]->cut_off_until, to.cut_off_until)) continue;
+    to.replica->on_frame(now, frame.from, frame.bytes);
   }
   for (const std::unique_ptr<Server>& server : servers_) {
-    for (const node::PersistJob& write : std::exchange(server->writes, {})) {
-      persist(write.batch, server->log);
-      server->replica->on_storage(now, node::WritePersisted{.group = kRegionGroup, .sequence = write.sequence});
-    }
+    server->finish_pending_writes(now);
     // The checks and the backups read the state between steps, so no command may be left half applied.
     do {
-      server->replica->tick(now);
-      server->replica->flush(now);
+      server->turn(now);
       if (server->service->has_low_priority_work()) server->service->run_low_priority_work();
       server->service->turn_end(now);
     } while (server->replica->keyspace().is_busy());

@@ -12,6 +12,7 @@
 #include "env/clock.h"
 #include "keyspace/keyspace.h"
 #include "net/server.h"
+#include "node/testing/stepped_server.h"
 #include "sim/region/idle_worker_check.h"
 
 namespace conclave::sim {
@@ -96,19 +97,15 @@ class Region {
 
  private:
   struct Server;
-  struct Frame {
-    size_t from = 0;
-    size_t to = 0;
-    std::string bytes;
-  };
 
+  [[nodiscard]] static size_t index_of(NodeId member) { return member.value() - 1; }
   void start(Server& server);
 
   env::Clock& clock_;
   const std::string saved_;
   const uint64_t seed_;
   const keyspace::ClusterHistory history_;
-  std::vector<Frame> frames_;
+  std::deque<node::testing::SentFrame> frames_;
   std::vector<std::unique_ptr<Server>> servers_;
   std::vector<std::shared_ptr<RegionCall>> calls_;
   IdleWorkerCheck idle_workers_;

@@ -312,7 +312,7 @@ TEST_F(ErrorsTest, TooManyRequests) {
   options.replica.writes_pending_max = 2;
   Cluster cluster(options);
   cluster.elect();
-  cluster.server().is_disk_stalled = true;
+  cluster.server().disk_stopped = true;
   std::vector<std::unique_ptr<testing::FakeCall>> calls;
   for (int i = 0; i < 3; ++i) {
     calls.push_back(cluster.open("/etcdserverpb.KV/Put"));

@@ -26,9 +26,7 @@ constexpr Duration kIdleMarkDelay = milliseconds(20);
 // ---- Starts and crashes ----
 
 Cluster::Cluster(const ClusterOptions& options) : options_(options) {
-  std::vector<NodeId> voters;
-  for (uint64_t id = 1; id <= options.voters; ++id) voters.emplace_back(id);
-  const Membership membership = Membership::of_voters(voters);
+  const Membership membership = testing::first_voters(options.voters);
   for (uint64_t id = 1; id <= options.voters + options.spares; ++id) {
     Server& server = servers_[NodeId(id)];
     server.cluster = this;
@@ -91,13 +89,10 @@ void Cluster::begin(Server& server, Storage::Opened opened) {
   }
   if (!violation().empty()) return;
   ReplicaOptions options = options_.replica;
-  options.raft.group = kGroup;
-  options.raft.self = server.id;
-  options.raft.boot = server.boot;
-  options.raft.seed = server.id.value() * 100 + server.boot.value();
   if (server.id == NodeId(1)) options.raft.startup_campaign_delay_max = kStep;
   server.storage = std::move(opened.storage);
-  server.replica = std::make_unique<Replica>(options, std::move(found.recovered), std::move(found.keyspace), server);
+  server.make_replica(options, server.id.value() * 100 + server.boot.value(), std::move(found.recovered),
+                      std::move(found.keyspace));
   server.replica->set_clients(server);
   check_written(server);
   server.wants_idle = true;
@@ -324,8 +319,7 @@ void Cluster::take_results(Server& server) {
 }
 
 void Cluster::turn(Server& server) {
-  server.replica->tick(now_);
-  server.replica->flush(now_);
+  server.turn(now_);
   if (std::exchange(server.is_replaced, false)) {
     check_.note_state(server.id.value(), server.replica->keyspace());
   }
@@ -513,7 +507,7 @@ void Cluster::Server::on_unsupported_feature_level(uint64_t level) {
 NodeId Cluster::leader() const {
   const Server* is_leader = nullptr;
   for (const auto& [id, server] : servers_) {
-    if (server.replica == nullptr || server.replica->raft().status().role != raft::Role::kLeader) continue;
+    if (!server.is_leader()) continue;
     if (is_leader == nullptr || is_leader->replica->raft().status().term < server.replica->raft().status().term) {
       is_leader = &server;
     }

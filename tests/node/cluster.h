@@ -19,6 +19,7 @@
 #include "env/clock.h"
 #include "node/replica.h"
 #include "node/storage/storage.h"
+#include "node/testing/stepped_server.h"
 #include "sim/disk/trace_disk.h"
 #include "sim/node/node_check.h"
 
@@ -119,12 +120,6 @@ class Cluster {
   [[nodiscard]] uint64_t promises_hash() const;
 
  private:
-  struct Clock final : env::Clock {
-    explicit Clock(const Instant& shown) : current_time(shown) {}
-    Instant now() override { return current_time; }
-    int64_t wall_milliseconds() override { return to_milliseconds(current_time.time_since_epoch()); }
-    const Instant& current_time;
-  };
   // The votes and acknowledgements that a server has sent, across all its restarts.
   struct Promises {
     Term term;
@@ -141,13 +136,10 @@ class Cluster {
     Position last;
     Membership membership;  // the newest configuration, even if uncommitted
   };
-  struct Server final : ReplicaHost, ReplicaClients {
+  struct Server final : testing::SteppedServer, ReplicaClients {
     Cluster* cluster = nullptr;
-    NodeId id;
-    BootNumber boot;
     std::unique_ptr<sim::TraceDisk> disk;
     std::unique_ptr<Storage> storage;
-    std::unique_ptr<Replica> replica;  // null while the server is down
     std::vector<StorageJob> inbox;
     std::vector<StorageResult> results;  // delivered when the simulated disk latency has elapsed
     Instant worked_at{};
@@ -221,8 +213,8 @@ class Cluster {
   void report_violation(const Server& server, std::string_view what);
 
   const ClusterOptions options_;
-  Instant now_{std::chrono::seconds(1000)};
-  Clock clock_{now_};
+  testing::SteppedClock clock_;
+  Instant& now_ = clock_.instant;
   sim::NodeCheck check_{sim::NodeCheck::Options{}};
   std::map<NodeId, Server> servers_;
   std::deque<NetworkEvent> network_events_;

@@ -121,7 +121,7 @@ class Team : public testing::NamespacesFixture {
     call_expecting_ok("ann", kPut, put_of("a/debt", 100'000));
   }
   void stall_disks(bool is_stalled) {
-    for (uint64_t id = 1; id <= 3; ++id) cluster_.server(id).is_disk_stalled = is_stalled;
+    for (uint64_t id = 1; id <= 3; ++id) cluster_.server(id).disk_stopped = is_stalled;
   }
   void fill_write_queue() {
     stall_disks(true);

@@ -152,9 +152,7 @@ TEST_F(OverloadTest, ACrowdOfWatchersDoesNotDelayAnother) {
     call->send_request(testing::encode_request(kPut, request));
     Cluster::Server& server = cluster_.server();
     server.replica->flush(cluster_.clock.instant);
-    server.replica->on_storage(cluster_.clock.instant,
-                               node::WritePersisted{.group = Cluster::kGroup, .sequence = server.writes.back()});
-    server.writes.clear();
+    server.finish_pending_writes(cluster_.clock.instant);
     server.replica->flush(cluster_.clock.instant);
     server.service->turn_end(cluster_.clock.instant);
     EXPECT_EQ(call->outcome(), "OK");

@@ -292,11 +292,7 @@ TEST_F(WatchTest, ManyStreamsShareATurn) {
     ASSERT_LT(++turns, 100);
     auto& server = cluster_.server();
     cluster_.turn(server);
-    while (!server.writes.empty()) {
-      server.replica->on_storage(cluster_.clock.instant,
-                                 node::WritePersisted{.group = Cluster::kGroup, .sequence = server.writes.front()});
-      server.writes.pop_front();
-    }
+    server.finish_pending_writes(cluster_.clock.instant);
     const auto served = std::ranges::count_if(streams, [](const auto& stream) { return stream->sent.size() == 2; });
     if (served_at_once == 0) served_at_once = static_cast<size_t>(served);
   }

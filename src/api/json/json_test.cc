@@ -333,7 +333,7 @@ TEST_F(JsonTest, OverloadSaysWhenToAskAgain) {
   options.replica.writes_pending_max = 2;
   Cluster cluster(options);
   cluster.elect();
-  cluster.server().is_disk_stalled = true;
+  cluster.server().disk_stopped = true;
   const FakeHttp first(cluster, "/v3/kv/put", R"({"key":"YQ=="})");
   const FakeHttp second(cluster, "/v3/kv/put", R"({"key":"YQ=="})");
   const FakeHttp refused(cluster, "/v3/kv/put", R"({"key":"YQ=="})");

@@ -397,10 +397,7 @@ TEST_F(OperatorsTest, MetricsCanBeReadWhileALargeEntryIsApplied) {
   call->half_close();
   Cluster::Server& server = cluster_.server();
   for (int turn = 0; turn < 10 && !cluster_.keyspace().is_busy(); ++turn) {
-    for (const WriteSequence sequence : std::exchange(server.writes, {})) {
-      server.replica->on_storage(cluster_.clock.instant,
-                                 node::WritePersisted{.group = Cluster::kGroup, .sequence = sequence});
-    }
+    server.finish_pending_writes(cluster_.clock.instant);
     cluster_.turn();
   }
   ASSERT_TRUE(cluster_.keyspace().is_busy());

@@ -91,7 +91,7 @@ TEST_F(SessionsTest, WhatAnEndedSessionAskedHasNoAnswer) {
   SessionStream stream(cluster_);
   stream.ask(SessionStream::open_request(1));
   stream.ask(SessionStream::open_request(2));
-  cluster_.server().is_disk_stalled = true;
+  cluster_.server().disk_stopped = true;
   stream.send_request(SessionStream::acquire_request(1, 1, "a"));
   v1::SessionRequest detach;
   detach.set_session(1);
@@ -99,7 +99,7 @@ TEST_F(SessionsTest, WhatAnEndedSessionAskedHasNoAnswer) {
   stream.send_request(detach);
   EXPECT_TRUE(stream.take_responses().empty());
   EXPECT_TRUE(expect_metric("session_operations_total{operation=\"acquire\",outcome=\"UNANSWERED\"} 1"));
-  cluster_.server().is_disk_stalled = false;
+  cluster_.server().disk_stopped = false;
   stream.call().half_close();
   EXPECT_TRUE(stream.call().ok()) << "nothing is waited for";
   cluster_.settle();

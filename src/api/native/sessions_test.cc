@@ -480,7 +480,7 @@ TEST(Sessions, Overload) {
   cluster.elect();
   UnaryClient calls(cluster, 7);
   ASSERT_EQ(calls.open(60'000), "OK");
-  cluster.server().is_disk_stalled = true;
+  cluster.server().disk_stopped = true;
   const auto first = calls.acquire({"a"});
   const auto second = calls.acquire({"b"});
   const auto refused = calls.acquire({"c"});

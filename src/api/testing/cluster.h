@@ -16,18 +16,12 @@
 #include "etcd/rpc.pb.h"
 #include "node/replica.h"
 #include "node/storage/storage.h"
+#include "node/testing/stepped_server.h"
 
 namespace conclave::api::testing {
 
 using std::chrono::milliseconds;
 using std::chrono::seconds;
-
-class FakeClock final : public env::Clock {
- public:
-  Instant now() override { return instant; }
-  int64_t wall_milliseconds() override { return 0; }
-  Instant instant{seconds(1000)};
-};
 
 // A server's clock. Its wall clock stands at zero until set_wall() starts it.
 class ServerClock final : public env::Clock {
@@ -37,7 +31,7 @@ class ServerClock final : public env::Clock {
     return wall_offset_ms_ ? *wall_offset_ms_ + to_milliseconds(now() - Instant()) : 0;
   }
   void set_wall(int64_t wall_ms) { wall_offset_ms_ = wall_ms - to_milliseconds(now() - Instant()); }
-  FakeClock* shared = nullptr;
+  node::testing::SteppedClock* shared = nullptr;
 
  private:
   std::optional<int64_t> wall_offset_ms_;
@@ -153,23 +147,14 @@ class Cluster {
     node::ReplicaOptions replica;
     Duration watch_progress_interval = std::chrono::minutes(10);
   };
-  struct Server final : node::ReplicaHost {
+  struct Server final : node::testing::InMemoryServer {
+    // No server restarts, and some tests measure the memory, so the entries are not kept.
     void store(node::StorageJob job) override {
-      if (auto* write = std::get_if<node::PersistJob>(&job)) writes.push_back(write->sequence);
+      if (auto* write = std::get_if<node::PersistJob>(&job)) writes.emplace_back(write->sequence, wal::Batch());
     }
-    void send(NodeId to, env::Lane, std::string frame) override {
-      cluster->messages_.push_back({id, to, std::move(frame)});
-    }
-    void on_unsupported_feature_level(uint64_t level) override { ADD_FAILURE() << "outdated: " << level; }
-    void on_diverged(LogIndex index) override { ADD_FAILURE() << "diverged at " << index.value(); }
-    Cluster* cluster = nullptr;
-    NodeId id;
     ServerClock clock;
-    std::deque<WriteSequence> writes;
-    std::unique_ptr<node::Replica> replica;
     std::unique_ptr<Service> service;
     bool is_partitioned = false;  // drops all messages to and from this server
-    bool is_disk_stalled = false;
   };
 
   static constexpr GroupId kGroup{3};
@@ -181,25 +166,19 @@ class Cluster {
 
   Cluster() : Cluster(Options{}) {}
   explicit Cluster(const Options& options) {
-    std::vector<NodeId> ids;
-    for (uint64_t id = 1; id <= options.servers; ++id) ids.emplace_back(id);
-    Membership membership = Membership::of_voters(ids);
-    if (options.has_learner) membership.set({.id = ids.back(), .role = MemberRole::kLearner});
+    Membership membership = node::testing::first_voters(options.servers);
+    if (options.has_learner) membership.set({.id = NodeId(options.servers), .role = MemberRole::kLearner});
     const auto record = [this](const AuditEvent& event) {
       audit.push_back(fmt::format("{}|{}|{}|{}", event.user, event.call, event.range, event.verdict));
     };
-    for (const NodeId id : ids) {
+    for (const Member& member : membership.members()) {
+      const NodeId id = member.id;
       Server& server = servers_[id.value()];
-      server.cluster = this;
+      server.network = &messages_;
       server.id = id;
       server.clock.shared = &clock;
-      node::ReplicaOptions replica = options.replica;
-      replica.raft.group = kGroup;
-      replica.raft.self = id;
-      replica.raft.boot = BootNumber(1);
-      replica.raft.seed = id.value();
-      server.replica = std::make_unique<node::Replica>(replica, node::Storage::bootstrap_state(kGroup, id, membership),
-                                                       std::make_unique<keyspace::Keyspace>(), server);
+      server.boot = BootNumber(1);
+      server.make_replica(options.replica, id.value(), node::Storage::bootstrap_state(kGroup, id, membership));
       const std::string name = "n" + std::to_string(id.value());
       server.service =
           std::make_unique<Service>(ServiceOptions{.cluster = kCluster,
@@ -225,8 +204,7 @@ class Cluster {
 
   // Runs one turn of the server's event loop.
   void turn(Server& server) {
-    server.replica->tick(clock.instant);
-    server.replica->flush(clock.instant);
+    server.turn(clock.instant);
     for (FakeCall* call : calls_) call->reap();
     if (server.service->has_low_priority_work()) server.service->run_low_priority_work();
     server.service->turn_end(clock.instant);
@@ -238,22 +216,20 @@ class Cluster {
     bool worked = false;
     for (auto& [id, server] : servers_) {
       turn(server);
-      while (!server.writes.empty() && !server.is_disk_stalled) {
-        const WriteSequence sequence = server.writes.front();
-        server.writes.pop_front();
-        server.replica->on_storage(clock.instant, node::WritePersisted{.group = kGroup, .sequence = sequence});
+      while (server.can_finish_write()) {
+        server.finish_write(clock.instant);
         worked = true;
       }
       worked |= server.replica->has_work() || server.service->has_work() || server.service->has_low_priority_work();
     }
     while (!messages_.empty()) {
-      const PeerMessage peer_message = std::move(messages_.front());
+      const node::testing::SentFrame peer_message = std::move(messages_.front());
       messages_.pop_front();
       const auto found = servers_.find(peer_message.to.value());
       if (found == servers_.end()) continue;  // a member that no test started
       Server& to = found->second;
       if (to.is_partitioned || servers_.at(peer_message.from.value()).is_partitioned) continue;
-      to.replica->on_frame(clock.instant, peer_message.from, peer_message.frame);
+      to.replica->on_frame(clock.instant, peer_message.from, peer_message.bytes);
       worked = true;
     }
     return worked;
@@ -266,18 +242,14 @@ class Cluster {
     }
   }
   void advance(Duration duration) {
-    const Instant end = clock.instant + duration;
-    settle();
-    while (true) {
+    const auto next_deadline = [this] {
       Instant next = kNever;
       for (auto& [id, server] : servers_) {
         next = std::min({next, server.replica->next_deadline(), server.service->next_deadline()});
       }
-      if (next > end) break;
-      clock.instant = std::max(clock.instant + std::chrono::microseconds(1), next);
-      settle();
-    }
-    clock.instant = end;
+      return std::max(next, clock.instant + std::chrono::microseconds(1));
+    };
+    clock.advance(duration, next_deadline, [this] { settle(); });
   }
   // Advances time until a leader is established and all members have published their records.
   uint64_t elect() {
@@ -288,7 +260,7 @@ class Cluster {
   }
   uint64_t leader() {
     for (auto& [id, server] : servers_) {
-      if (!server.is_partitioned && server.replica->raft().status().role == raft::Role::kLeader) return id;
+      if (!server.is_partitioned && server.is_leader()) return id;
     }
     return 0;
   }
@@ -349,16 +321,11 @@ class Cluster {
     EXPECT_EQ(call("/etcdserverpb.Lease/LeaseRevoke", request)->outcome(), "OK");
   }
 
-  FakeClock clock;
+  node::testing::SteppedClock clock;
 
  private:
-  struct PeerMessage {
-    NodeId from;
-    NodeId to;
-    std::string frame;
-  };
   std::map<uint64_t, Server> servers_;
-  std::deque<PeerMessage> messages_;
+  std::deque<node::testing::SentFrame> messages_;
   std::set<FakeCall*> calls_;
 };
 

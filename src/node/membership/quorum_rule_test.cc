@@ -117,11 +117,7 @@ class QuorumCell {
     }
   }
   void finish_one_write(testing::Group::Member& member) {
-    if (member.writes.empty()) return;
-    const auto [sequence, batch] = std::move(member.writes.front());
-    member.writes.pop_front();
-    testing::apply(member.durable, batch);
-    member.replica->on_storage(group_.now, WritePersisted{.group = testing::kGroup, .sequence = sequence});
+    if (!member.writes.empty()) member.finish_write(group_.now);
   }
 
   void add_spare() {

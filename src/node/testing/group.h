@@ -13,6 +13,7 @@
 
 #include "keyspace/commands/internal_command.h"
 #include "node/replica.h"
+#include "node/testing/stepped_server.h"
 #include "raft/codec.h"
 #include "raft/testing/durable.h"
 
@@ -67,32 +68,6 @@ inline std::string grant_body(int64_t ttl_seconds, int64_t id) {
   return body;
 }
 
-// Applies a batch to the in-memory model of the disk.
-inline void apply(raft::DurableState& durable, const wal::Batch& batch) {
-  for (const wal::Operation& operation : batch.operations()) {
-    switch (operation.kind) {
-      case wal::ChangeKind::kEntries:
-        durable.entries.erase(durable.entries.lower_bound(operation.index), durable.entries.end());
-        durable.entries[operation.index] = {
-            .index = operation.index, .term = operation.term, .type = operation.type, .payload = operation.payload};
-        break;
-      case wal::ChangeKind::kVote:
-        durable.vote = {.term = operation.term,
-                        .candidate = NodeId(operation.candidate),
-                        .incarnation = Incarnation(operation.incarnation),
-                        .has_promised_not_to_vote = operation.has_promised_not_to_vote};
-        break;
-      case wal::ChangeKind::kCommit:
-        durable.commit = std::max(durable.commit, operation.index);
-        if (!operation.payload.empty())
-          durable.durable_watermarks = wal::decode_watermarks(operation.payload.view()).value();
-        break;
-      default:
-        FAIL() << "not expected here";
-    }
-  }
-}
-
 class Group {
  public:
   struct Answer {
@@ -100,29 +75,19 @@ class Group {
     int64_t number = 0;
     std::vector<Obstacle> obstacles{};
   };
-  struct Member final : ReplicaHost, ReplicaClients {
+  struct Member final : InMemoryServer, ReplicaClients {
     Group* group = nullptr;
-    uint64_t id = 0;
-    raft::DurableState durable;
-    BootNumber boot;
-    std::unique_ptr<Replica> replica;  // null while the server is down
-    std::deque<std::pair<WriteSequence, wal::Batch>> writes;
-    bool disk_stopped = false;
     int reserve_job_count = 0;
     uint64_t feature_level_max = 1;  // the highest supported feature level after the next restart
 
     void store(StorageJob job) override {
-      if (std::holds_alternative<UseReservedSpaceJob>(job)) {
-        ++reserve_job_count;
-        return;
-      }
-      // A snapshot makes only the progress that a test reports to the replica.
-      if (std::holds_alternative<SnapshotBeginJob>(job) || std::holds_alternative<SnapshotContentJob>(job)) return;
-      auto& persist = std::get<PersistJob>(job);
-      writes.emplace_back(persist.sequence, std::move(persist.batch));
+      if (std::holds_alternative<UseReservedSpaceJob>(job)) ++reserve_job_count;
+      InMemoryServer::store(std::move(job));
     }
-    [[nodiscard]] keyspace::Keyspace& keyspace() const { return replica->keyspace(); }
-    void send(NodeId to, env::Lane, std::string frame) override { group->post(id, to.value(), std::move(frame)); }
+    void send(NodeId to, env::Lane lane, std::string frame) override {
+      if (group->should_drop && group->should_drop(id.value(), to.value(), frame)) return;
+      InMemoryServer::send(to, lane, std::move(frame));
+    }
     LogIndex diverged_at;
     void on_diverged(LogIndex index) override { diverged_at = index; }
     uint64_t unsupported_level = 0;
@@ -155,24 +120,14 @@ class Group {
   };
 
   explicit Group(uint64_t count, ReplicaOptions options = {}) : options_(options) {
-    std::vector<NodeId> ids;
-    for (uint64_t id = 1; id <= count; ++id) ids.emplace_back(id);
-    const Membership membership = Membership::of_voters(ids);
-    for (uint64_t id = 1; id <= count; ++id) {
-      Member& member = members_[id];
-      member.group = this;
-      member.id = id;
-      member.durable = raft::DurableState::bootstrap(kGroup, NodeId(id), membership);
-    }
+    for (uint64_t id = 1; id <= count; ++id)
+      add_member(id).durable = raft::DurableState::bootstrap(kGroup, NodeId(id), first_voters(count));
     for (uint64_t id = 1; id <= count; ++id) restart(id);
   }
 
   // Starts a server with an empty disk that is not yet a member.
   void add_empty_server(uint64_t id) {
-    Member& member = members_[id];
-    member.group = this;
-    member.id = id;
-    member.durable.group = kGroup;
+    add_member(id).durable.group = kGroup;
     restart(id);
   }
   RequestId change_members(uint64_t at, MemberChangeKind kind, uint64_t id, uint64_t replaced = 0) {
@@ -190,34 +145,20 @@ class Group {
     Member& member = members_.at(id);
     member.boot = member.boot.next();
     ReplicaOptions options = options_;
-    options.raft.group = kGroup;
-    options.raft.self = NodeId(id);
-    options.raft.boot = member.boot;
-    options.raft.seed = id * 100 + member.boot.value();
     options.feature_level_max = member.feature_level_max;
-    member.replica =
-        std::make_unique<Replica>(options, member.durable.recover(), std::make_unique<keyspace::Keyspace>(), member);
+    member.make_replica(options, id * 100 + member.boot.value(), member.durable.recover());
     member.replica->set_clients(member);
     member.replica->start(now);
     turn(member);
   }
-  void crash(uint64_t id) {
-    Member& member = members_.at(id);
-    member.replica.reset();
-    member.writes.clear();
-  }
+  void crash(uint64_t id) { member(id).crash(); }
 
   void turn(Member& member) {
-    if (member.replica == nullptr) return;
-    member.replica->tick(now);
-    member.replica->flush(now);
+    if (member.replica != nullptr) member.turn(now);
   }
   void finish_writes(Member& member) {
-    while (member.replica != nullptr && !member.disk_stopped && !member.writes.empty()) {
-      auto [sequence, batch] = std::move(member.writes.front());
-      member.writes.pop_front();
-      apply(member.durable, batch);
-      member.replica->on_storage(now, WritePersisted{.group = kGroup, .sequence = sequence});
+    while (member.can_finish_write()) {
+      member.finish_write(now);
       member.replica->flush(now);
     }
   }
@@ -225,10 +166,10 @@ class Group {
   void deliver(size_t which) {
     auto [from, to, frame] = std::move(messages_[which]);
     messages_.erase(messages_.begin() + static_cast<ptrdiff_t>(which));
-    const auto found = members_.find(to);
+    const auto found = members_.find(to.value());
     if (found == members_.end() || found->second.replica == nullptr) return;
     Member& member = found->second;
-    member.replica->on_frame(now, NodeId(from), frame);
+    member.replica->on_frame(now, from, frame);
     member.replica->flush(now);
     finish_writes(member);
   }
@@ -240,23 +181,19 @@ class Group {
     while (!messages_.empty()) deliver(0);
   }
   void advance(Duration duration) {
-    const Instant end = now + duration;
-    settle();
-    while (true) {
+    const auto next_deadline = [this] {
       Instant next = kNever;
       for (auto& [id, member] : members_) {
         if (member.replica == nullptr) continue;
         next = std::min(next, member.replica->has_work() ? now : member.replica->next_deadline());
       }
-      if (next > end) break;
-      now = std::max(now, next);
-      settle();
-    }
-    now = end;
+      return next;
+    };
+    clock.advance(duration, next_deadline, [this] { settle(); });
   }
   uint64_t leader() {
     for (auto& [id, member] : members_) {
-      if (member.replica != nullptr && member.replica->raft().status().role == raft::Role::kLeader) return id;
+      if (member.is_leader()) return id;
     }
     return 0;
   }
@@ -318,10 +255,6 @@ class Group {
     return body.empty() ? 0 : 1;
   }
 
-  void post(uint64_t from, uint64_t to, std::string frame) {
-    if (should_drop && should_drop(from, to, frame)) return;
-    messages_.push_back({from, to, std::move(frame)});
-  }
   void answer(RequestId request_id, std::string kind, int64_t number = 0) {
     EXPECT_FALSE(answers.contains(request_id))
         << "answered twice: " << request_id << " " << answers[request_id].kind << ", " << kind;
@@ -331,19 +264,23 @@ class Group {
   void duplicate(size_t which) { messages_.push_back(messages_[which]); }
   void drop(size_t which) { messages_.erase(messages_.begin() + static_cast<ptrdiff_t>(which)); }
 
-  Instant now{seconds(1000)};
+  SteppedClock clock;
+  Instant& now = clock.instant;
   std::map<RequestId, Answer> answers;
   std::function<bool(uint64_t from, uint64_t to, const std::string& frame)> should_drop;
 
  private:
-  struct QueuedMessage {
-    uint64_t from;
-    uint64_t to;
-    std::string frame;
-  };
+  Member& add_member(uint64_t id) {
+    Member& member = members_[id];
+    member.group = this;
+    member.id = NodeId(id);
+    member.network = &messages_;
+    return member;
+  }
+
   ReplicaOptions options_;
   std::map<uint64_t, Member> members_;
-  std::deque<QueuedMessage> messages_;
+  std::deque<SentFrame> messages_;
   RequestId last_request_id_ = 0;
 };
 
