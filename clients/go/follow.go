@@ -36,7 +36,7 @@ var errQuiet = &transport.NoAnswer{Message: "no answer in time"}
 // jsonSource has a connection of its own.
 type jsonSource[Message any] struct {
 	*transport.Stream
-	patience time.Duration
+	timeout time.Duration
 }
 
 func listen[Message any](ctx context.Context, cluster *transport.Cluster, server *transport.Server, call transport.Call) (source[Message], error) {
@@ -49,11 +49,11 @@ func listen[Message any](ctx context.Context, cluster *transport.Cluster, server
 
 func (s jsonSource[Message]) Next(message *Message) error {
 	askedAt := time.Now()
-	return s.explain(s.Stream.Next(s.patience, message), askedAt)
+	return s.explain(s.Stream.Next(s.timeout, message), askedAt)
 }
 
 func (s jsonSource[Message]) explain(err error, askedAt time.Time) error {
-	if err != nil && transport.AsRefusal(err) == nil && time.Since(askedAt) >= s.patience {
+	if err != nil && transport.AsRefusal(err) == nil && time.Since(askedAt) >= s.timeout {
 		return errQuiet
 	}
 	return err

@@ -139,13 +139,13 @@ func (g *Grant) refresh() *Error {
 		g.setGone(session.EndReason, session.EndMessage)
 	}
 	// Reading the clock is a system call, and it has no more to say about a grant that is simply lost.
-	isLate := !g.ridesOut && (g.loss == nil || g.completion == completing) && clock.Now() >= session.WorkUntil()
-	if g.loss == nil && isLate {
+	isPastDeadline := !g.ridesOut && (g.loss == nil || g.completion == completing) && clock.Now() >= session.WorkUntil()
+	if g.loss == nil && isPastDeadline {
 		g.loss = g.lost("IN_JEOPARDY", "no server has renewed the session in time, so it may expire")
 	}
 	// A task that completes itself is lost by that, which is no reason to interrupt its function. Until the cluster has
 	// confirmed it, however, the task can still go to another worker with the session.
-	isExcused := g.completion == completed || g.completion == completing && !isLate && !session.HasEnded()
+	isExcused := g.completion == completed || g.completion == completing && !isPastDeadline && !session.HasEnded()
 	if ending := cmp.Or(g.loss, g.request); ending != nil && !isExcused {
 		g.cancel(ending)
 		return ending

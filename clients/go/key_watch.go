@@ -41,7 +41,7 @@ func (c *Client) watch(ctx context.Context, key, end []byte, after int64) (iter.
 	ctx = transport.WithinOneHistory(ctx)
 	start := keyWatch{cluster: c.cluster, key: key, end: end, revision: after}
 	var now struct{ Header header }
-	if err := c.call(ctx, rangePath, reading, start.probe(), &now); err != nil {
+	if err := c.call(ctx, rangePath, reading, start.firstRead(), &now); err != nil {
 		return nil, err
 	}
 	if start.clusterID = now.Header.ClusterID; after == 0 {
@@ -68,8 +68,8 @@ type keyWatch struct {
 	reportedOfNext, toSkip int
 }
 
-// probe is a linearizable read. It covers all keys only if it must explain a refusal, because the server counts them.
-func (w *keyWatch) probe() wire.Fields {
+// firstRead is a linearizable read. It covers all keys only if it must explain a refusal, because the server counts them.
+func (w *keyWatch) firstRead() wire.Fields {
 	request := wire.Fields{"key": encode(w.key), "count_only": true}
 	if w.wasCancelled {
 		request["range_end"] = encode(w.end)
@@ -108,7 +108,7 @@ func (w *keyWatch) resume(ctx context.Context, server *transport.Server) (source
 
 func (w *keyWatch) start(shared *transport.Subscription, create wire.WatchCreateRequest) (bool, error) {
 	var now struct{ Header header }
-	probe := transport.Call{Path: rangePath, Body: transport.Encode(w.probe()), Timeout: w.cluster.Timeout / 3}
+	probe := transport.Call{Path: rangePath, Body: transport.Encode(w.firstRead()), Timeout: w.cluster.Timeout / 3}
 	if err := shared.Post(probe, &now); err != nil {
 		return false, err
 	}
@@ -134,7 +134,7 @@ func (w *keyWatch) onMessage(message wire.WatchResponse) error {
 	case message.CompactRevision != 0:
 		return newError(ErrRejected, "COMPACTED", "the changes after revision %d have been compacted. Read the keys again", w.revision)
 	case message.Canceled:
-		// The next probe tells whether a login or a permission is missing. A namespace's limit of watches may pass.
+		// The next read tells whether a login or a permission is missing. A namespace's limit of watches may pass.
 		return &transport.NoAnswer{Message: "it has cancelled the watch: " + message.CancelReason}
 	case message.Created:
 		return nil

@@ -183,9 +183,9 @@ func (l *streamLink) asksAgainInJSON(response *wire.SessionResponse) bool {
 // ---- The fall-back: a stream of events in JSON, and a call for each operation ----
 
 type jsonLink struct {
-	session  *session
-	events   *transport.Stream
-	patience time.Duration
+	session *session
+	events  *transport.Stream
+	timeout time.Duration
 }
 
 func (l *jsonLink) operate(request core.Request) { l.session.operateInJSON(request) }
@@ -199,9 +199,9 @@ func (l *jsonLink) expectNews() func(context.Context) error { return hearsAlread
 
 func (l *jsonLink) receive(into []wire.SessionResponse) ([]wire.SessionResponse, error) {
 	var event wire.SessionResponse
-	err := l.events.Next(l.patience, &event)
+	err := l.events.Next(l.timeout, &event)
 	if event.Attached != nil {
-		l.patience = limits.EventSilenceMax
+		l.timeout = limits.EventSilenceMax
 	}
 	return append(into, event), err
 }

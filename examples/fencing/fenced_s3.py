@@ -10,7 +10,7 @@ import re
 import time
 from typing import Any
 
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 FIRST_LINE = re.compile(rb"token=(\d+) version=(\d+)\n")
 DELETED, ANOTHER_WRITE_IN_PROGRESS, CONDITION_FAILED = 404, 409, 412
 
@@ -63,7 +63,7 @@ class FencedObject:
 
     def _replace(self, content: bytes | None) -> None:
         """None keeps the content."""
-        give_up_at = time.monotonic() + PATIENCE_SECONDS
+        give_up_at = time.monotonic() + TIMEOUT_SECONDS
         while time.monotonic() < give_up_at:
             before = self._stored
             if before.token > self._token:
@@ -84,7 +84,7 @@ class FencedObject:
             # boto3 repeats a request whose answer was lost, and the repetition is refused because the first one has succeeded.
             if now.body() == after.body():
                 return
-        raise TimeoutError(f"other writes to {self._name} have come first for {PATIENCE_SECONDS} s")
+        raise TimeoutError(f"other writes to {self._name} have come first for {TIMEOUT_SECONDS} s")
 
     def _read(self) -> _Stored:
         own_key = {name: value for name, value in self._put_arguments.items() if name.startswith("SSECustomer")}

@@ -22,7 +22,7 @@ std::vector<size_t> all_machines() {
 }
 
 // How long the operator waits before looking at the servers again. A refused link is dialled again within it.
-constexpr Duration kPatience = seconds(12);
+constexpr Duration kSettleTime = seconds(12);
 constexpr int kRoundsOfAdvice = 5;
 
 }  // namespace
@@ -326,7 +326,7 @@ std::string FormationOperator::follow_advice() {
     world_.start(machine);
   }
   for (int round = 0; round < kRoundsOfAdvice; ++round) {
-    world_.run_for(kPatience);
+    world_.run_for(kSettleTime);
     if (is_healthy()) return "";
     say("follows the advice");
     if (has_prepared_majority() && !is_restore_blocked_by_leader()) {

@@ -14,9 +14,9 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr Duration kSparesPollInterval = 10ms;
-constexpr Duration kSetUpPatience = 2s;
+constexpr Duration kSetUpTimeout = 2s;
 // A script gives up on a call after this time, by which the servers have dropped the request too.
-constexpr Duration kScriptPatience = 25s;
+constexpr Duration kScriptTimeout = 25s;
 
 bool is_committed_member(NodeCluster& cluster, size_t node) {
   const size_t leader = cluster.leader();
@@ -50,13 +50,13 @@ void SparesOperator::poll() {
   after(kSparesPollInterval, [this] { poll(); });
 }
 
-void SparesOperator::call(std::string_view path, const NodeCluster::Request& request, Duration patience,
+void SparesOperator::call(std::string_view path, const NodeCluster::Request& request, Duration timeout,
                           NodeCluster::Done done) {
   const auto once = [pending = std::make_shared<NodeCluster::Done>(std::move(done))](const NodeResponse& got) {
     if (*pending) std::exchange(*pending, {})(got);
   };
   const NodeCluster::CallId id = cluster_.call(cluster_.pick_server(), path, request, once);
-  after(patience, [this, id, once] {
+  after(timeout, [this, id, once] {
     cluster_.cancel(id);
     once({});
   });
@@ -74,7 +74,7 @@ void SparesOperator::stop(size_t node, CrashMode mode, Duration downtime) {
 void SparesOperator::set_replace_after() {
   v1::ChangeSettingsRequest request;
   request.mutable_settings()->set_replace_after_ms(to_milliseconds(rules_.replace_after));
-  call("/conclave.v1.Cluster/ChangeSettings", request, kSetUpPatience, [this](const NodeResponse& got) {
+  call("/conclave.v1.Cluster/ChangeSettings", request, kSetUpTimeout, [this](const NodeResponse& got) {
     if (got.is_ok()) return add_member(0);
     after(200ms, [this] { set_replace_after(); });
   });
@@ -94,7 +94,7 @@ void SparesOperator::add_member(size_t node) {
   request.set_address(request.name());
   request.set_replica(true);
   request.set_spare(node != rules_.replica);
-  call("/conclave.v1.Cluster/AddMember", request, kSetUpPatience, [this, node](const NodeResponse& got) {
+  call("/conclave.v1.Cluster/AddMember", request, kSetUpTimeout, [this, node](const NodeResponse& got) {
     if (got.is_ok()) return add_member(node + 1);
     after(200ms, [this, node] { add_member(node); });
   });
@@ -109,7 +109,7 @@ void SparesOperator::ask(size_t node) {
   v1::PermitStopRequest request;
   request.set_id(member_id_of(node).value());
   request.set_duration_ms(to_milliseconds(rules_.planned_stop));
-  call("/conclave.v1.Cluster/PermitStop", request, kScriptPatience,
+  call("/conclave.v1.Cluster/PermitStop", request, kScriptTimeout,
        [this, node, asked_at = world_.now()](const NodeResponse& got) {
          if (got.is_ok() && parse_answer<v1::PermitStopResponse>(got.message).may_stop()) {
            check_.note_permit(node, asked_at);
@@ -128,8 +128,8 @@ void SparesOperator::cancel_permit(size_t node) {
   check_.note_permit_returned(node);
   v1::CancelPermitRequest request;
   request.set_id(member_id_of(node).value());
-  call("/conclave.v1.Cluster/CancelPermit", request, kScriptPatience, [this, node](const NodeResponse& got) {
-    if (got.is_ok() || is_healed_) return after(got.is_ok() ? 1s : kScriptPatience, [this, node] { ask(node); });
+  call("/conclave.v1.Cluster/CancelPermit", request, kScriptTimeout, [this, node](const NodeResponse& got) {
+    if (got.is_ok() || is_healed_) return after(got.is_ok() ? 1s : kScriptTimeout, [this, node] { ask(node); });
     scripts_[node].waits_for_healing = true;
   });
 }
@@ -151,7 +151,7 @@ void SparesOperator::use_permit(size_t node) {
 void SparesOperator::begin_liveness_phase() {
   is_healed_ = true;
   for (size_t node = 0; node < scripts_.size(); ++node) {
-    if (scripts_[node].waits_for_healing) after(kScriptPatience, [this, node] { ask(node); });
+    if (scripts_[node].waits_for_healing) after(kScriptTimeout, [this, node] { ask(node); });
   }
 }
 

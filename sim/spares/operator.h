@@ -32,7 +32,7 @@ class SparesOperator final : public Workload {
   void after(Duration delay, Callback step);
   void poll();
   // Calls `done` once, with an unknown outcome if no answer comes in time.
-  void call(std::string_view path, const NodeCluster::Request& request, Duration patience, NodeCluster::Done done);
+  void call(std::string_view path, const NodeCluster::Request& request, Duration timeout, NodeCluster::Done done);
   void set_replace_after();
   void add_member(size_t node);
   void ask(size_t node);

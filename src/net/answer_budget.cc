@@ -8,8 +8,8 @@
 namespace conclave::net {
 namespace {
 
-// A team and a connection may have this much however full the budget is. It keeps a connection busy.
-constexpr size_t kTeamAnswerBytesMin = size_t{4} << 20;
+// A namespace and a connection may have this much however full the budget is. It keeps a connection busy.
+constexpr size_t kNamespaceAnswerBytesMin = size_t{4} << 20;
 constexpr size_t kShareBytesMin = size_t{256} << 10;
 constexpr size_t kShareBytesMax = size_t{64} << 20;
 // This is twice what a library can ask for with 64 writes that each return the largest value.
@@ -30,12 +30,12 @@ void AnswerBudget::set_limit(size_t bytes) {
   limit_ = std::min(bytes, kBytesMax);
 }
 
-AnswerBudget::Usage& AnswerBudget::team(uint64_t name) {
-  return teams_.try_emplace(name, Usage{.id = teams_.size() + 1}).first->second;
+AnswerBudget::Usage& AnswerBudget::usage_of(uint64_t namespace_id) {
+  return namespaces_.try_emplace(namespace_id, Usage{.id = namespaces_.size() + 1}).first->second;
 }
 
-size_t AnswerBudget::team_bytes_max() const {
-  return std::max(limit_ - std::min(limit_, all_.bytes()), kTeamAnswerBytesMin);
+size_t AnswerBudget::namespace_bytes_max() const {
+  return std::max(limit_ - std::min(limit_, all_.bytes()), kNamespaceAnswerBytesMin);
 }
 
 bool AnswerBudget::wake() {
@@ -59,14 +59,14 @@ bool AnswerBudget::wake() {
   return has_woken;
 }
 
-// A team is short of room before it has used up all, because its connections' shares are very small by then.
+// A namespace is short of room before it has used up all, because its connections' shares are very small by then.
 bool AnswerBudget::may_be_short() const {
-  return all_.bytes() > team_bytes_max() / 4 * 3;
+  return all_.bytes() > namespace_bytes_max() / 4 * 3;
 }
 
-uint64_t AnswerBudget::team_with_most_connections() const {
-  const auto most = std::ranges::max_element(teams_, {}, [](const auto& team) { return team.second.connections; });
-  return most == teams_.end() ? 0 : most->first;
+uint64_t AnswerBudget::namespace_with_most_connections() const {
+  const auto most = std::ranges::max_element(namespaces_, {}, [](const auto& each) { return each.second.connections; });
+  return most == namespaces_.end() ? 0 : most->first;
 }
 
 void AnswerBudget::close_stalled() {
@@ -77,11 +77,11 @@ void AnswerBudget::close_stalled() {
   }
   std::ranges::stable_sort(stalled, std::greater(), [](const AnswerShare* share) { return share->usage_.bytes(); });
   // A closed connection frees its bytes only later, so all are chosen first.
-  std::map<uint64_t, size_t> freed_by_team;
+  std::map<uint64_t, size_t> freed_by_namespace;
   std::vector<AnswerShare*> chosen;
   for (AnswerShare* const share : stalled) {
-    size_t& freed = freed_by_team[share->team_name_];
-    if (share->team_->bytes() - freed <= team_bytes_max() / 4 * 3) continue;
+    size_t& freed = freed_by_namespace[share->namespace_id_];
+    if (share->namespace_->bytes() - freed <= namespace_bytes_max() / 4 * 3) continue;
     freed += share->usage_.bytes();
     chosen.push_back(share);
   }
@@ -94,46 +94,46 @@ AnswerShare::AnswerShare(AnswerBudget& budget, std::function<void()> close)
     : budget_(budget),
       close_(std::move(close)),
       usage_{.id = kFirstShareId + ++budget.last_number_},
-      team_(&budget.team(0)) {
+      namespace_(&budget.usage_of(0)) {
   budget_.shares_.emplace(usage_.id, this);
-  ++team_->connections;
+  ++namespace_->connections;
 }
 
 AnswerShare::~AnswerShare() {
   ASSERT_CMP(usage_.reserved, ==, 0U);
   drop_unread(usage_.unread);
   budget_.shares_.erase(usage_.id);
-  --team_->connections;
+  --namespace_->connections;
 }
 
 void AnswerShare::add_unread(size_t bytes) {
-  for (AnswerBudget::Usage* const usage : {&usage_, team_, &budget_.all_}) usage->unread += bytes;
+  for (AnswerBudget::Usage* const usage : {&usage_, namespace_, &budget_.all_}) usage->unread += bytes;
 }
 
 void AnswerShare::drop_unread(size_t bytes) {
   ASSERT_CMP(bytes, <=, usage_.unread);
-  for (AnswerBudget::Usage* const usage : {&usage_, team_, &budget_.all_}) usage->unread -= bytes;
+  for (AnswerBudget::Usage* const usage : {&usage_, namespace_, &budget_.all_}) usage->unread -= bytes;
   taken_bytes_ += bytes;
   if (taken_bytes_ < kSmallAnswerBytesMax && usage_.unread > 0) return;
   taken_bytes_ = 0;
   stalled_seconds_ = 0;
 }
 
-void AnswerShare::join(uint64_t team) {
-  if (team == team_name_ || usage_.bytes() > kSmallAnswerBytesMax) return;
-  team_->unread -= usage_.unread;
-  team_->reserved -= usage_.reserved;
-  --team_->connections;
-  team_name_ = team;
-  team_ = &budget_.team(team);
-  ++team_->connections;
-  team_->unread += usage_.unread;
-  team_->reserved += usage_.reserved;
+void AnswerShare::join(uint64_t namespace_id) {
+  if (namespace_id == namespace_id_ || usage_.bytes() > kSmallAnswerBytesMax) return;
+  namespace_->unread -= usage_.unread;
+  namespace_->reserved -= usage_.reserved;
+  --namespace_->connections;
+  namespace_id_ = namespace_id;
+  namespace_ = &budget_.usage_of(namespace_id);
+  ++namespace_->connections;
+  namespace_->unread += usage_.unread;
+  namespace_->reserved += usage_.reserved;
 }
 
 size_t AnswerShare::bytes_max() const {
-  const size_t of_team = budget_.team_bytes_max();
-  return std::clamp((of_team - std::min(of_team, team_->bytes())) / 4, kShareBytesMin, kShareBytesMax);
+  const size_t of_namespace = budget_.namespace_bytes_max();
+  return std::clamp((of_namespace - std::min(of_namespace, namespace_->bytes())) / 4, kShareBytesMin, kShareBytesMax);
 }
 
 bool AnswerShare::takes_calls() const {
@@ -142,7 +142,7 @@ bool AnswerShare::takes_calls() const {
 
 bool AnswerShare::takes_finished(size_t bytes) const {
   if (bytes <= kTinyAnswerBytesMax || (bytes <= kSmallAnswerBytesMax && usage_.bytes() <= kShareBytesMin)) return true;
-  return usage_.bytes() <= kShareWithFinishedBytesMax && team_->bytes() <= 3 * budget_.team_bytes_max();
+  return usage_.bytes() <= kShareWithFinishedBytesMax && namespace_->bytes() <= 3 * budget_.namespace_bytes_max();
 }
 
 // ---- AnswerHold ----
@@ -153,7 +153,7 @@ uint64_t AnswerHold::line_for(Need need) const {
     return (reserves ? usage.bytes() : usage.unread) <= bytes_max ? 0 : 2 * usage.id + (reserves ? 1 : 0);
   };
   const uint64_t own = line_of(share_->usage_, share_->bytes_max());
-  return own != 0 || !need.is_large ? own : line_of(*share_->team_, share_->budget_.team_bytes_max());
+  return own != 0 || !need.is_large ? own : line_of(*share_->namespace_, share_->budget_.namespace_bytes_max());
 }
 
 bool AnswerHold::try_take(Need need) {
@@ -184,7 +184,7 @@ void AnswerHold::wait_in(uint64_t line) {
 
 void AnswerHold::keep(size_t bytes) {
   if (share_ == nullptr || bytes == reserved_) return;
-  for (AnswerBudget::Usage* const usage : {&share_->usage_, share_->team_, &share_->budget_.all_})
+  for (AnswerBudget::Usage* const usage : {&share_->usage_, share_->namespace_, &share_->budget_.all_})
     usage->reserved = usage->reserved - reserved_ + bytes;
   reserved_ = bytes;
 }

@@ -1,10 +1,10 @@
 // One budget for all answers of a port, from when they are being built until their client has read them.
 //
 // A connection counts what it has queued in its AnswerShare, and a call counts what it is building in an AnswerHold.
-// Each share belongs to a team. A team may have as much as is still free, and a connection a quarter of what its team
-// may still take. So however many do not read, they leave room for the others. Whoever is within a limit may add an
-// answer of any size, so none is too large to ever get its turn. Calls that find no room wait, the oldest first.
-// Connections that keep their team short of room without reading are closed.
+// Each share belongs to a namespace. A namespace may have as much as is still free, and a connection a quarter of what
+// its namespace may still take. So however many do not read, they leave room for the others. Whoever is within a limit
+// may add an answer of any size, so none is too large to ever get its turn. Calls that find no room wait, the oldest
+// first. Connections that keep their namespace short of room without reading are closed.
 #pragma once
 
 #include <cstddef>
@@ -37,29 +37,29 @@ class AnswerBudget {
   // While this is true, call close_stalled() once a second.
   [[nodiscard]] bool may_be_short() const;
   void close_stalled();
-  // Zero is the team of all connections that have joined no other.
-  [[nodiscard]] uint64_t team_with_most_connections() const;
+  // Zero is the namespace of all connections that have joined no other.
+  [[nodiscard]] uint64_t namespace_with_most_connections() const;
 
  private:
   friend class AnswerHold;
   friend class AnswerShare;
 
   struct Usage {
-    uint64_t id = 0;  // Teams have lower ones than connections, so the calls that waited for both go first.
+    uint64_t id = 0;  // Namespaces have lower ones than connections, so the calls that waited for both go first.
     size_t unread = 0;
     size_t reserved = 0;
-    size_t connections = 0;  // of a team
+    size_t connections = 0;  // of a namespace
     [[nodiscard]] size_t bytes() const { return unread + reserved; }
   };
   // The line in which a call waits, and when it began to.
   using Place = std::pair<uint64_t, uint64_t>;
 
-  [[nodiscard]] Usage& team(uint64_t name);
-  [[nodiscard]] size_t team_bytes_max() const;
+  [[nodiscard]] Usage& usage_of(uint64_t namespace_id);
+  [[nodiscard]] size_t namespace_bytes_max() const;
 
   size_t limit_ = kBytesMax;
   Usage all_;
-  std::map<uint64_t, Usage> teams_;
+  std::map<uint64_t, Usage> namespaces_;
   std::map<uint64_t, AnswerShare*> shares_;
   std::map<Place, AnswerHold*> waiting_;
   uint64_t last_number_ = 0;
@@ -77,9 +77,9 @@ class AnswerShare {
   void add_unread(size_t bytes);
   void drop_unread(size_t bytes);
   [[nodiscard]] size_t unread_bytes() const { return usage_.unread; }
-  // The connection serves this team from now on, unless it still has large answers of another.
-  void join(uint64_t team);
-  [[nodiscard]] uint64_t team() const { return team_name_; }
+  // The connection serves this namespace from now on, unless it still has large answers of another.
+  void join(uint64_t namespace_id);
+  [[nodiscard]] uint64_t namespace_id() const { return namespace_id_; }
   // Returns false while so much is unread that new calls had better not begin.
   [[nodiscard]] bool takes_calls() const;
   // Returns whether to keep an answer that could not wait for room, such as that of a write. It has wider limits.
@@ -94,8 +94,8 @@ class AnswerShare {
   AnswerBudget& budget_;
   std::function<void()> close_;
   AnswerBudget::Usage usage_;
-  uint64_t team_name_ = 0;
-  AnswerBudget::Usage* team_;
+  uint64_t namespace_id_ = 0;
+  AnswerBudget::Usage* namespace_;
   size_t taken_bytes_ = 0;  // since the client last counted as reading
   uint32_t stalled_seconds_ = 0;
 };
@@ -106,7 +106,7 @@ class AnswerHold {
   struct Need {
     // What to reserve. Zero is for a call that sends at once, and so need not wait for what others are building.
     size_t bytes = 0;
-    bool is_large = false;  // the team must have room too
+    bool is_large = false;  // the namespace must have room too
   };
 
   // Without a share there is always room. `on_room` ends a wait.

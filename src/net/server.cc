@@ -247,7 +247,7 @@ class TcpServer final : public Server {
   [[nodiscard]] Connection* victim_in_largest_team() const {
     // This many may be about to send their first request. More are a flood, for which no team should pay.
     constexpr size_t kNewConnectionsMax = 32;
-    const uint64_t team = buffered_bytes_.answers.team_with_most_connections();
+    const uint64_t team = buffered_bytes_.answers.namespace_with_most_connections();
     if (team == 0 || by_activity_[static_cast<size_t>(Activity::kNoRequestYet)].size() > kNewConnectionsMax)
       return nullptr;
     for (const auto& list : by_activity_) {

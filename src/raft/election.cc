@@ -98,7 +98,7 @@ void Raft::on(const ElectionTimeoutSetting& input) {
 void Raft::on(const FrameArriving& input) {
   if (role_ == Role::kLeader) {
     if (Peer* const peer = peers_.find_peer(input.peer)) peer->frame_arriving_at = context_.now;
-  } else if (input.peer == leader_ && has_live_leader() && frame_patience_.on_bytes(context_.now)) {
+  } else if (input.peer == leader_ && has_live_leader() && frame_timeout_.on_bytes(context_.now)) {
     last_leader_contact_ = context_.now;
     wait_for_leader();
     // This acknowledges no entry and no round. It only keeps the leader from stepping down.
@@ -144,7 +144,7 @@ void Raft::on_leader_message(const Header& header) {
     // There is a leader now, so catching up for an election is pointless. The fetched entries are kept.
     if (is_catching_up()) stop_fetch();
   }
-  frame_patience_.on_message(context_.now, new_leader);
+  frame_timeout_.on_message(context_.now, new_leader);
   last_leader_contact_ = context_.now;
   leader_link_broken_ = false;
   wait_for_leader();
@@ -165,7 +165,7 @@ void Raft::handle(const Header& header, const VoteRequest& request) {
   // In a transfer, the previous leader gave up its lease and requested this election (dissertation 3.10, 6.4.1).
   const bool is_transfer = request.transfer && request.campaign_term == vote_.term.next();
   // A hand-over may bring back the very leader whose links proved narrow.
-  if (is_transfer) frame_patience_ = {};
+  if (is_transfer) frame_timeout_ = {};
   if (has_live_leader() && !is_transfer && request.campaign_term > vote_.term) {
     // A server in contact with its leader ignores candidates of later terms (dissertation 4.2.3).
     refuse_with(VoteRefusal::kLeaderAlive);

@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "base/ring.h"
-#include "raft/frame_patience.h"
+#include "raft/frame_timeout.h"
 #include "raft/peer_set.h"
 #include "raft/persistent_state.h"
 #include "raft/status.h"
@@ -341,7 +341,7 @@ class Raft {
   Duration leader_timeout_ = default_election_timeout_;
   Instant election_deadline_ = kNever;
   Instant last_leader_contact_{};
-  FramePatience frame_patience_;
+  FrameTimeout frame_timeout_;
   bool leader_link_broken_ = false;
   Instant no_vote_after_restart_until_ = Instant::min();  // covers promises made before a restart
   Instant promised_not_to_vote_until_ = Instant::min();

@@ -18,8 +18,8 @@ import (
 // These bound the time that Lock may take. A working cluster needs less than the first. The second covers a change of its
 // leader, and is less than an outage needs to take a lock from a holder with the default TTL.
 const (
-	patienceMin = time.Second
-	patienceMax = 3 * time.Second
+	timeoutMin = time.Second
+	timeoutMax = 3 * time.Second
 )
 
 // A Locker lets one process at a time run each job, however long the run takes.
@@ -58,10 +58,10 @@ func (l *Locker) lockInTime(ctx context.Context, name string) (*conclave.Held, e
 	if l.atLeast <= 0 {
 		return l.client.Lock(ctx, name, conclave.Wait(0))
 	}
-	patience := min(max(l.atLeast/2, patienceMin), patienceMax)
+	timeout := min(max(l.atLeast/2, timeoutMin), timeoutMax)
 	tooLate := &conclave.Error{Kind: conclave.ErrNotAcquired, Reason: "TIMED_OUT",
-		Message: fmt.Sprintf("the cluster has not answered within %v, so another process may have done this run", patience)}
-	deadline := time.Now().Add(patience)
+		Message: fmt.Sprintf("the cluster has not answered within %v, so another process may have done this run", timeout)}
+	deadline := time.Now().Add(timeout)
 	limited, cancel := context.WithDeadlineCause(ctx, deadline, tooLate)
 	defer cancel()
 	held, err := l.client.Lock(limited, name, conclave.Wait(0))

@@ -26,7 +26,7 @@ using timeline::set_of;
 
 // The call waits at most this long for a read round, and for each question to the other servers. Then it answers with
 // what it has.
-constexpr Duration kTimelinePatience = std::chrono::seconds(2);
+constexpr Duration kTimelineTimeout = std::chrono::seconds(2);
 constexpr size_t kFilterBytesMax = timeline::kRecordNameBytesMax;
 
 // A protobuf string must be UTF-8, but the key of an etcd client need not be.
@@ -170,7 +170,7 @@ class TimelineQueryCall final : public UnaryCall, public TimerTarget {
     }
     // The past matters most when there is no quorum, so the call goes on without a read round if it must.
     if (!context().role().has_leader()) return ask_own_store();
-    context().timers().set(*this, context().now() + kTimelinePatience);
+    context().timers().set(*this, context().now() + kTimelineTimeout);
     read();
   }
 
@@ -290,7 +290,7 @@ class TimelineQueryCall final : public UnaryCall, public TimerTarget {
       if (--answers_left_ == 0 || is_complete(query_, merge(query_, answers_).answer)) merge_answers();
     });
     if (answers_left_ == 0) return merge_answers();
-    context().timers().set(*this, context().now() + kTimelinePatience);
+    context().timers().set(*this, context().now() + kTimelineTimeout);
   }
 
   void merge_answers() {
@@ -304,7 +304,7 @@ class TimelineQueryCall final : public UnaryCall, public TimerTarget {
     };
     own_request_ = timeline_.ask_own_store(*second, caller_namespace_, on_answer);
     peers_request_ = timeline_.ask_peers(*second, answers_left_, on_answer);
-    context().timers().set(*this, context().now() + kTimelinePatience);
+    context().timers().set(*this, context().now() + kTimelineTimeout);
   }
 
   void respond() {

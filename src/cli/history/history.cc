@@ -72,10 +72,10 @@ class HistoryReader {
   // Other commands ignore a slash at the end of a name. It stays only if a client of etcd has used that very name.
   Outcome<> resolve_name() {
     if (!query_.name().ends_with('/')) return {};
-    v1::TimelineQuery probe;
-    probe.set_name(query_.name());
-    probe.set_limit(1);
-    ASSIGN_OR_RETURN(const v1::TimelinePage page, cluster_.read(rpc::timeline::kQuery, probe));
+    v1::TimelineQuery sample;
+    sample.set_name(query_.name());
+    sample.set_limit(1);
+    ASSIGN_OR_RETURN(const v1::TimelinePage page, cluster_.read(rpc::timeline::kQuery, sample));
     if (page.records().empty()) query_.set_name(strip_trailing_slashes(query_.name()));
     return {};
   }
@@ -162,11 +162,11 @@ class HistoryReader {
 
   [[nodiscard]] bool names_a_schedule() {
     if (query_.name().empty()) return false;
-    v1::TimelineQuery probe;
-    probe.set_name(query_.name());
-    probe.set_kind("schedule");
-    probe.set_limit(1);
-    const Outcome<v1::TimelinePage> page = cluster_.read(rpc::timeline::kQuery, probe);
+    v1::TimelineQuery sample;
+    sample.set_name(query_.name());
+    sample.set_kind("schedule");
+    sample.set_limit(1);
+    const Outcome<v1::TimelinePage> page = cluster_.read(rpc::timeline::kQuery, sample);
     return page && !page->records().empty() && page->records(0).name() == query_.name();
   }
 

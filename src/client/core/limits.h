@@ -41,7 +41,7 @@ inline constexpr std::chrono::milliseconds kSurveySilenceBesideMajority{200};  /
 inline constexpr std::chrono::milliseconds kSurveyIntervalMin{200};  // the shortest time between two surveys of the endpoints
 inline constexpr std::chrono::milliseconds kSkipFor{1000};  // the time for which an endpoint is skipped that a survey found silent or without a quorum
 inline constexpr std::chrono::milliseconds kProbeAfter{1000};  // the time without an answer after which a read precedes a write
-inline constexpr std::chrono::milliseconds kAddressPatience{500};  // the time to connect to an address, if its name has a further one
+inline constexpr std::chrono::milliseconds kAddressTimeout{500};  // the time to connect to an address, if its name has a further one
 inline constexpr std::chrono::milliseconds kIdleMax{30000};  // the time for which an idle connection is kept, well before a server would close it
 inline constexpr uint32_t kConnectionTries = 32;  // the number of connections that a call tries to find its session's server behind a balancer
 inline constexpr uint32_t kLaneConnections = 2;  // the number of connections for one sort of calls

@@ -78,7 +78,7 @@ class Http1Server final : public Protocol, private HttpResponder {
   [[nodiscard]] std::string client() const override { return host_.client(); }
   [[nodiscard]] ClientIdentity identity() const override { return host_.identity(); }
   [[nodiscard]] Instant timeout_at() const override { return timeout_at_; }
-  [[nodiscard]] uint64_t team() const override { return answers_.team(); }
+  [[nodiscard]] uint64_t team() const override { return answers_.namespace_id(); }
   [[nodiscard]] Activity activity() const override {
     if (is_responding_) return Activity::kBusy;
     return has_received_request_ && !finished_ ? Activity::kIdle : Activity::kNoRequestYet;

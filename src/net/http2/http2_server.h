@@ -103,7 +103,7 @@ class Http2Server final : public Protocol {
   }
   [[nodiscard]] size_t queued_bytes() const override { return answers_.unread_bytes(); }
   [[nodiscard]] Instant timeout_at() const override;
-  [[nodiscard]] uint64_t team() const override { return answers_.team(); }
+  [[nodiscard]] uint64_t team() const override { return answers_.namespace_id(); }
   [[nodiscard]] Activity activity() const override {
     if (broken_ || !has_received_request_) return Activity::kNoRequestYet;
     return active_stream_count_ > 0 ? Activity::kBusy : Activity::kIdle;

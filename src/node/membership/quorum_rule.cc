@@ -96,8 +96,8 @@ bool QuorumRule::has_stored(NodeId member, const QuorumProbe& probe) const {
 bool QuorumRule::is_overdue(Instant now, const QuorumProbe& probe) const {
   // The refusal must arrive before the request times out.
   const Duration usual = std::min(kProbeTimeouts * raft_.options().election_timeout, options_.request_timeout / 2);
-  const Duration patience = std::clamp(3 * raft_.commit_time(), usual, options_.request_timeout * 3 / 4);
-  return is_written(probe) && now >= probe.written_at + patience;
+  const Duration timeout = std::clamp(3 * raft_.commit_time(), usual, options_.request_timeout * 3 / 4);
+  return is_written(probe) && now >= probe.written_at + timeout;
 }
 
 std::optional<ObstacleKind> QuorumRule::trouble_of(Instant now, NodeId member, const QuorumProbe& probe) const {

@@ -21,7 +21,7 @@ constexpr Duration kBackupOverdueMargin = std::chrono::minutes(5);
 // On a shared disk, this much and the size of the state stay free, for the log and the server's own next snapshot.
 constexpr uint64_t kLogReserveBytes = uint64_t{256} << 20;
 // A shutdown waits this long for the thread to delete its unfinished file.
-constexpr Duration kBackupShutdownPatience = std::chrono::seconds(1);
+constexpr Duration kBackupShutdownTimeout = std::chrono::seconds(1);
 
 uint64_t whole_milliseconds(Duration duration) {
   return static_cast<uint64_t>(std::chrono::duration_cast<std::chrono::milliseconds>(duration).count());
@@ -43,7 +43,7 @@ BackupScheduler::~BackupScheduler() {
   context_.keyspace_listeners().remove(*this);
   if (!thread_) return;
   thread_->cancel();
-  (void)thread_->outcome(kBackupShutdownPatience);
+  (void)thread_->outcome(kBackupShutdownTimeout);
 }
 
 v1::BackupCondition BackupScheduler::condition() const {

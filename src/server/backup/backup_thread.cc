@@ -54,9 +54,9 @@ uint64_t BackupThread::progress() {
   return progress_;
 }
 
-std::optional<BackupThread::Outcome> BackupThread::outcome(Duration patience) {
+std::optional<BackupThread::Outcome> BackupThread::outcome(Duration timeout) {
   std::unique_lock lock(mutex_);
-  if (patience > Duration::zero()) changed_.wait_for(lock, patience, [this] { return outcome_.has_value(); });
+  if (timeout > Duration::zero()) changed_.wait_for(lock, timeout, [this] { return outcome_.has_value(); });
   return outcome_;
 }
 

@@ -44,8 +44,8 @@ class BackupThread {
   void cancel();
   // Returns a number that grows for as long as the disk answers.
   [[nodiscard]] uint64_t progress();
-  // Returns nothing if the thread has not ended within `patience`.
-  [[nodiscard]] std::optional<Outcome> outcome(Duration patience = {});
+  // Returns nothing if the thread has not ended within `timeout`.
+  [[nodiscard]] std::optional<Outcome> outcome(Duration timeout = {});
 
  private:
   void run() noexcept;

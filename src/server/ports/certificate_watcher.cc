@@ -139,7 +139,7 @@ Status CertificateWatcher::apply(Port& port, const Reading& reading, Cause cause
 void CertificateWatcher::report(Port& port, std::string problem, Cause cause) {
   port.unusable_since = std::min(port.unusable_since, loop_.now());
   const bool may_be_in_progress =
-      cause == Cause::kChange && port.problem.empty() && loop_.now() - port.unusable_since < kPatience;
+      cause == Cause::kChange && port.problem.empty() && loop_.now() - port.unusable_since < kGracePeriod;
   if (may_be_in_progress || problem == port.problem) return;
   port.problem = std::move(problem);
   log_warning("certificate_refused", "the TLS files need repair",

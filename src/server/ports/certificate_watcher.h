@@ -26,7 +26,7 @@ class CertificateWatcher {
   static constexpr std::string_view kPeerPort = "peer";
   static constexpr Duration kPollInterval = std::chrono::seconds(2);
   // Files that are unusable for longer than this are reported.
-  static constexpr Duration kPatience = std::chrono::seconds(10);
+  static constexpr Duration kGracePeriod = std::chrono::seconds(10);
 
   struct Callbacks {
     // If the server has peers, its peer certificate must name it.

@@ -101,8 +101,8 @@ const SkipFor = 1000 * time.Millisecond
 // ProbeAfter is the time without an answer after which a read precedes a write.
 const ProbeAfter = 1000 * time.Millisecond
 
-// AddressPatience is the time to connect to an address, if its name has a further one.
-const AddressPatience = 500 * time.Millisecond
+// AddressTimeout is the time to connect to an address, if its name has a further one.
+const AddressTimeout = 500 * time.Millisecond
 
 // IdleMax is the time for which an idle connection is kept, well before a server would close it.
 const IdleMax = 30000 * time.Millisecond

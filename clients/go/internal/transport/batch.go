@@ -251,12 +251,12 @@ func (s *Server) send(l *lane, connection *connection) error {
 		return nil
 	}
 	connection.giveUpAfterSilence(b.timeout)
-	stopEscort := s.escort(connection, b.bytes, b.timeout)
+	stopWatchdog := s.startUploadWatchdog(connection, b.bytes, b.timeout)
 	stopClosing := context.AfterFunc(s.cluster.background, connection.close)
 	stopWatching := s.cluster.watchSilence(s.Endpoint, connection)
 	isUsable, err := s.exchange(l, b)
 	stopWatching()
-	stopEscort()
+	stopWatchdog()
 
 	l.mu.Lock()
 	isUsable, b.isOver = stopClosing() && isUsable && !b.isOver, true

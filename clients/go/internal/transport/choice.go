@@ -215,11 +215,11 @@ func (c *Cluster) askAll(ctx context.Context) map[string]identity {
 			if answers[reply.endpoint] = reply.identity; reply.err != nil {
 				continue
 			}
-			patience := limits.SurveySilenceMax
+			timeout := limits.SurveySilenceMax
 			if slices.ContainsFunc(c.liveClusters(answers), func(f *foundCluster) bool { return len(f.answers) > len(c.Endpoints)/2 }) {
-				patience = limits.SurveySilenceBesideMajority
+				timeout = limits.SurveySilenceBesideMajority
 			}
-			deadline = time.Now().Add(min(patience, time.Until(deadline)))
+			deadline = time.Now().Add(min(timeout, time.Until(deadline)))
 		}
 	}
 	return answers

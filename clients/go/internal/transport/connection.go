@@ -38,9 +38,9 @@ type connection struct {
 	buffer []byte // for requests
 	lines  []byte // for the answers to batches
 
-	mu       sync.Mutex
-	patience time.Duration // Each sign of life allows this much more time. It is zero if the limit is fixed.
-	heardAt  time.Time     // the last sign of life in this exchange, or zero
+	mu          sync.Mutex
+	idleTimeout time.Duration // Each sign of life allows this much more time. It is zero if the limit is fixed.
+	heardAt     time.Time     // the last sign of life in this exchange, or zero
 }
 
 type request struct {
@@ -66,12 +66,12 @@ func (c *connection) isReusable() bool {
 func (c *connection) giveUpAfter(timeout time.Duration) { c.limit(timeout, 0) }
 
 // giveUpAfterSilence is like giveUpAfter, but each sign of life renews the limit, because a large message can take long.
-func (c *connection) giveUpAfterSilence(patience time.Duration) { c.limit(patience, patience) }
+func (c *connection) giveUpAfterSilence(idleTimeout time.Duration) { c.limit(idleTimeout, idleTimeout) }
 
-func (c *connection) limit(timeout, patience time.Duration) {
+func (c *connection) limit(timeout, idleTimeout time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.patience, c.heardAt = patience, time.Time{}
+	c.idleTimeout, c.heardAt = idleTimeout, time.Time{}
 	var deadline time.Time
 	if timeout > 0 {
 		deadline = time.Now().Add(timeout)
@@ -82,9 +82,9 @@ func (c *connection) limit(timeout, patience time.Duration) {
 func (c *connection) onHeard() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.patience > 0 {
+	if c.idleTimeout > 0 {
 		c.heardAt = time.Now()
-		c.socket.SetDeadline(c.heardAt.Add(c.patience))
+		c.socket.SetDeadline(c.heardAt.Add(c.idleTimeout))
 	}
 }
 

@@ -126,11 +126,11 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// Guard ends the stream when its server has been silent for the patience, or is a leader that was replaced. A stream has no
+// Guard ends the stream when its server has been silent for the timeout, or is a leader that was replaced. A stream has no
 // heartbeat, so it also calls ping at that interval, which must make sure that an answer is owed.
-func (d *Duplex) Guard(patience time.Duration, ping func()) {
+func (d *Duplex) Guard(timeout time.Duration, ping func()) {
 	d.cluster.Go(func() {
-		pings, look := time.NewTicker(min(patience, pingIntervalMax)), time.NewTimer(0)
+		pings, look := time.NewTicker(min(timeout, pingIntervalMax)), time.NewTimer(0)
 		defer pings.Stop()
 		defer look.Stop()
 		for {
@@ -143,7 +143,7 @@ func (d *Duplex) Guard(patience time.Duration, ping func()) {
 			case <-look.C:
 			}
 			if silence, isOwed := d.silence(); isOwed {
-				look.Reset(d.judge(silence, patience))
+				look.Reset(d.judge(silence, timeout))
 			}
 		}
 	})
@@ -157,12 +157,12 @@ func (d *Duplex) silence() (_ time.Duration, isOwed bool) {
 }
 
 // judge returns when to look again.
-func (d *Duplex) judge(silence, patience time.Duration) time.Duration {
+func (d *Duplex) judge(silence, timeout time.Duration) time.Duration {
 	switch {
-	case silence >= patience:
+	case silence >= timeout:
 		d.fail(os.ErrDeadlineExceeded)
 	case silence < limits.SuspectAfter:
-		return min(limits.SuspectAfter, patience) - silence
+		return min(limits.SuspectAfter, timeout) - silence
 	case len(d.cluster.Endpoints) > 1:
 		inquiry := d.cluster.inquireAbout(d.endpoint)
 		d.cluster.Go(func() {
@@ -171,7 +171,7 @@ func (d *Duplex) judge(silence, patience time.Duration) time.Duration {
 			}
 		})
 	}
-	return min(max(limits.InquiryIntervalMin, silence/4), patience-silence)
+	return min(max(limits.InquiryIntervalMin, silence/4), timeout-silence)
 }
 
 // requestBody gives net/http all that is ready, which it writes in one piece.

@@ -14,9 +14,9 @@ import (
 
 const (
 	// A proxy that waits for the end of a request never answers a stream.
-	greetingPatienceMax = time.Second
+	greetingTimeoutMax = time.Second
 	// A client that is known to be behind such a proxy must not spend its TTL on finding that out again.
-	greetingPatienceAfterFallback = 100 * time.Millisecond
+	greetingTimeoutAfterFallback = 100 * time.Millisecond
 	// A greeting needs up to this many round trips, with TCP and TLS, where a probe may have needed one.
 	greetingRoundTrips = 4
 )
@@ -58,13 +58,13 @@ func (c *Cluster) OpenDuplex(ctx context.Context, server *Server, opening Openin
 			return nil, err
 		}
 		var d *Duplex
-		greetedAt, patience := time.Now(), c.greetingPatience(opening, time.Since(begunAt))
-		if d, failure = c.greet(ctx, server, opening, h, patience); failure == nil {
+		greetedAt, timeout := time.Now(), c.greetingTimeout(opening, time.Since(begunAt))
+		if d, failure = c.greet(ctx, server, opening, h, timeout); failure == nil {
 			c.fallback.isInUse.Store(false)
 			return d, nil
 		}
 		// A cut may be an accident, and costs little time. So it counts for less, unless a proxy is known to be there.
-		if time.Since(greetedAt) >= patience || c.fallback.isInUse.Load() {
+		if time.Since(greetedAt) >= timeout || c.fallback.isInUse.Load() {
 			evidence += limits.StreamCuts / limits.StreamTries
 		} else {
 			evidence++
@@ -76,12 +76,12 @@ func (c *Cluster) OpenDuplex(ctx context.Context, server *Server, opening Openin
 	}
 }
 
-func (c *Cluster) greetingPatience(opening Opening, probeTook time.Duration) time.Duration {
-	patience := greetingPatienceMax
+func (c *Cluster) greetingTimeout(opening Opening, probeTook time.Duration) time.Duration {
+	timeout := greetingTimeoutMax
 	if c.fallback.isInUse.Load() {
-		patience = greetingPatienceAfterFallback
+		timeout = greetingTimeoutAfterFallback
 	}
-	return min(patience+greetingRoundTrips*probeTook, opening.Probe.Timeout/limits.StreamTries)
+	return min(timeout+greetingRoundTrips*probeTook, opening.Probe.Timeout/limits.StreamTries)
 }
 
 func (c *Cluster) headersFor(ctx context.Context, server *Server, call Call) (headers, error) {
@@ -93,12 +93,12 @@ func (c *Cluster) headersFor(ctx context.Context, server *Server, call Call) (he
 	return call.request(token, cluster).headers, err
 }
 
-func (c *Cluster) greet(ctx context.Context, server *Server, opening Opening, h headers, patience time.Duration) (*Duplex, error) {
+func (c *Cluster) greet(ctx context.Context, server *Server, opening Opening, h headers, timeout time.Duration) (*Duplex, error) {
 	d := &Duplex{cluster: c, endpoint: server.Endpoint, token: h.token, hasReady: make(chan struct{}, 1), isOwed: make(chan struct{}, 1),
 		outbox: outbox{ready: AppendFrame(nil, opening.Greeting), unanswered: map[uint64]int{}}}
 	d.ctx, d.fail = context.WithCancelCause(ctx)
 	signal(d.hasReady)
-	defer time.AfterFunc(patience, func() { d.fail(os.ErrDeadlineExceeded) }).Stop()
+	defer time.AfterFunc(timeout, func() { d.fail(os.ErrDeadlineExceeded) }).Stop()
 	sending, stopSending := context.WithCancel(d.ctx)
 	body, err := server.callGRPC(d.ctx, opening.Method, h, requestBody{d, sending, stopSending})
 	if err == nil {

@@ -19,12 +19,12 @@ const (
 )
 
 type login struct {
-	mu          sync.Mutex
-	token       string // It is empty if none is needed.
-	isDue       bool
-	password    int                // the one that has worked
-	attempts    map[string]*flight // the latest, by endpoint
-	nextProbeAt time.Time
+	mu        sync.Mutex
+	token     string // It is empty if none is needed.
+	isDue     bool
+	password  int                // the one that has worked
+	attempts  map[string]*flight // the latest, by endpoint
+	nextTryAt time.Time
 }
 
 func (c *Cluster) currentToken(ctx context.Context, server *Server) (string, error) {
@@ -103,7 +103,7 @@ func (c *Cluster) shouldLogInAgain(token string, err error) bool {
 func (c *Cluster) LogInIfEnabled(ctx context.Context, server *Server) bool {
 	l := &c.login
 	l.mu.Lock()
-	hasToken, isTooSoon := l.token != "", time.Now().Before(l.nextProbeAt)
+	hasToken, isTooSoon := l.token != "", time.Now().Before(l.nextTryAt)
 	l.mu.Unlock()
 	if hasToken || isTooSoon {
 		return hasToken
@@ -112,7 +112,7 @@ func (c *Cluster) LogInIfEnabled(ctx context.Context, server *Server) bool {
 	if refusal := AsRefusal(err); refusal != nil && refusal.Reason == "UNAUTHENTICATED" {
 		c.Logger.Warn("Conclave: access control was enabled, and the user cannot log in", "user", c.User, "error", err)
 		l.mu.Lock()
-		l.nextProbeAt = time.Now().Add(wrongPasswordDelay)
+		l.nextTryAt = time.Now().Add(wrongPasswordDelay)
 		l.mu.Unlock()
 	}
 	return token != ""

@@ -167,10 +167,10 @@ func (c *Cluster) findAmong(ctx context.Context, learned []string, cluster Clust
 	defer cancel()
 	all := slices.Concat(c.Endpoints, learned)
 	replies := c.identifyAll(ctx, all)
-	var patience <-chan time.Time
+	var timedOut <-chan time.Time
 	for range all {
 		select {
-		case <-patience:
+		case <-timedOut:
 			return found
 		case reply := <-replies:
 			switch name := reply.cluster(); {
@@ -180,8 +180,8 @@ func (c *Cluster) findAmong(ctx context.Context, learned []string, cluster Clust
 					return nil
 				}
 			case name == cluster:
-				if found = append(found, reply.endpoint); patience == nil {
-					patience = time.After(limits.SurveySilenceMax)
+				if found = append(found, reply.endpoint); timedOut == nil {
+					timedOut = time.After(limits.SurveySilenceMax)
 				}
 			}
 		}

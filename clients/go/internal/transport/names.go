@@ -10,7 +10,7 @@ import (
 )
 
 // A name whose addresses are known waits only this long for newer ones.
-const lookupPatience = 250 * time.Millisecond
+const lookupTimeout = 250 * time.Millisecond
 
 // names keeps the last addresses of each host, so that an outage of DNS is none of the client.
 type names struct {
@@ -33,7 +33,7 @@ func (c *Cluster) addressesOf(ctx context.Context, host string) ([]string, error
 	n.mu.Unlock()
 	if isKnown {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, lookupPatience)
+		ctx, cancel = context.WithTimeout(ctx, lookupTimeout)
 		defer cancel()
 	}
 	err := lookup.wait(ctx)

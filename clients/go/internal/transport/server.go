@@ -161,7 +161,7 @@ func (s *Server) dial(ctx context.Context, host, port string) (socket net.Conn, 
 	for i, address := range addresses {
 		// An address that drops all packets must leave time for the others.
 		if dialer.Timeout = 0; i < len(addresses)-1 {
-			dialer.Timeout = min(limits.AddressPatience, s.cluster.AttemptTimeout()/2)
+			dialer.Timeout = min(limits.AddressTimeout, s.cluster.AttemptTimeout()/2)
 		}
 		if socket, err = dialer.DialContext(ctx, "tcp", net.JoinHostPort(address, port)); err == nil {
 			s.mu.Lock()

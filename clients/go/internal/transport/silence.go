@@ -41,16 +41,16 @@ func (c *Cluster) watchSilence(endpoint string, connection *connection) (stop fu
 	}
 }
 
-// escort keeps the exchange of a large request from timing out. Kernels and proxies hide how far an upload has come. So it
+// startUploadWatchdog keeps the exchange of a large request from timing out. Kernels and proxies hide how far an upload has come. So it
 // gets time by its size, for as long as its server answers on another connection.
-func (s *Server) escort(upload *connection, size int, patience time.Duration) (stop func()) {
+func (s *Server) startUploadWatchdog(upload *connection, size int, timeout time.Duration) (stop func()) {
 	if size <= limits.SmallBytesMax {
 		return func() {}
 	}
 	ctx, cancel := context.WithTimeout(s.cluster.background, time.Duration(size)*time.Second/limits.UploadRateMin)
 	s.cluster.Go(func() {
-		for Sleep(ctx, patience/3) {
-			if s.postAlone(ctx, identifyRequest, patience).status == 200 && ctx.Err() == nil {
+		for Sleep(ctx, timeout/3) {
+			if s.postAlone(ctx, identifyRequest, timeout).status == 200 && ctx.Err() == nil {
 				upload.onHeard()
 			}
 		}

@@ -18,7 +18,7 @@ const (
 	// About this much memory holds a message or an event, apart from keys and values.
 	overheadBytes = 150
 	// A client with a tiny timeout must not flood its server with pings.
-	watchPatienceMin = 200 * time.Millisecond
+	watchTimeoutMin = 200 * time.Millisecond
 	// Where watches have fallen back to JSON, the stream is tried again after this time.
 	fallbackLasts = time.Minute
 	// A server gives this id to a report of progress for all watches, and to the refusal of a new one.
@@ -183,7 +183,7 @@ func (h *watchHub) open(probe Call) *flight {
 		if h.stream = stream; err != nil {
 			h.end(err)
 		} else if stream != nil {
-			stream.Guard(max(c.Timeout/2, watchPatienceMin), h.ping)
+			stream.Guard(max(c.Timeout/2, watchTimeoutMin), h.ping)
 			c.Go(func() { h.end(h.read()) })
 		}
 		return err

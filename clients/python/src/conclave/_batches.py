@@ -78,7 +78,7 @@ class _Exchange:
         self._judge = server.judge
         self._sent_at = self._heard_at = now()
         self._is_arriving = False
-        self._escort: asyncio.Task[None] | None = None
+        self._upload_watchdog: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._is_connection_useful = True
         self._is_given_up = False
@@ -93,7 +93,7 @@ class _Exchange:
                 self._check_after(min(timeout, _limits.SUSPECT_AFTER))
                 self._connection.report_bytes_to(self._on_bytes)
                 if (size := sum(len(call.body) for call in calls)) > _limits.SMALL_BYTES_MAX:
-                    self._escort = spawn(self._escort_upload(size, timeout))
+                    self._upload_watchdog = spawn(self._watch_upload(size, timeout))
             if len(calls) == 1:
                 self._on_answer(0, *await self._connection.post(calls[0].path, calls[0].body, calls[0].headers))
             elif refusal := await self._connection.post_batch(
@@ -126,8 +126,8 @@ class _Exchange:
             for call in calls:
                 call.exchange = None
             self._connection.report_bytes_to(None)
-            if self._escort:
-                self._escort.cancel()
+            if self._upload_watchdog:
+                self._upload_watchdog.cancel()
             if self._timer:
                 self._timer.cancel()
             if is_complete and self._is_connection_useful:
@@ -163,7 +163,7 @@ class _Exchange:
     def _on_bytes(self) -> None:
         self._heard_at, self._is_arriving = now(), True
 
-    async def _escort_upload(self, size: int, timeout: float) -> None:
+    async def _watch_upload(self, size: int, timeout: float) -> None:
         """Kernels and proxies hide how far an upload has come. So it gets time by its size, for as long as its server answers."""
         await asyncio.sleep(timeout / 3)
         while not self._is_arriving and now() < self._sent_at + size / _limits.UPLOAD_RATE_MIN:

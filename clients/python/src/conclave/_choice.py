@@ -144,8 +144,8 @@ class ClusterChoice:
             else:
                 has_majority = any(len(cluster.answers) > len(self._options.endpoints) // 2 for cluster in self._live_clusters(answers))
                 if not limit.expired():
-                    patience = _limits.SURVEY_SILENCE_BESIDE_MAJORITY if has_majority else _limits.SURVEY_SILENCE_MAX
-                    limit.reschedule(min(limit.when() or math.inf, loop.time() + patience))
+                    timeout = _limits.SURVEY_SILENCE_BESIDE_MAJORITY if has_majority else _limits.SURVEY_SILENCE_MAX
+                    limit.reschedule(min(limit.when() or math.inf, loop.time() + timeout))
 
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._options.timeout / 3) as limit:

@@ -21,7 +21,7 @@ Address = tuple[int, Any]
 
 IDENTIFY_PATH = "/v1/endpoint/identify"
 # A lookup gets this many seconds at most if an earlier result can take its place.
-LOOKUP_PATIENCE = 0.25
+LOOKUP_TIMEOUT = 0.25
 
 
 class _Lookup(Generic[T]):
@@ -34,12 +34,12 @@ class _Lookup(Generic[T]):
         self._running: Reply[T] | None = None
         self._started_at = 0.0
 
-    async def result(self, patience: float) -> T:
+    async def result(self, timeout: float) -> T:
         if self._running is None or self._running.done():
             self._running, self._started_at = run_in_thread(self._thread_name, self._look_up), now()
         if self._known is None:
             return await self._running.on_this_loop()
-        if (seconds := self._started_at + patience - now()) > 0:
+        if (seconds := self._started_at + timeout - now()) > 0:
             try:
                 async with asyncio.timeout(seconds):
                     return await self._running.on_this_loop()
@@ -57,7 +57,7 @@ class Dialer:
 
     def __init__(self, options: Options) -> None:
         self.options = options
-        self._patience = min(LOOKUP_PATIENCE, options.attempt_timeout / 8)
+        self._timeout = min(LOOKUP_TIMEOUT, options.attempt_timeout / 8)
         self._names: dict[Endpoint, _Lookup[list[Address]]] = {}
         self._tls = options.tls and _Lookup("conclave-tls", options.tls.renewed, options.tls.context)
 
@@ -67,14 +67,14 @@ class Dialer:
         except ValueError:
             if endpoint not in self._names:
                 self._names[endpoint] = _Lookup("conclave-dns", functools.partial(_addresses_of, endpoint))
-            found = await self._names[endpoint].result(self._patience)
+            found = await self._names[endpoint].result(self._timeout)
             return random.SystemRandom().sample(found, len(found))
         return _addresses_of(endpoint)
 
     async def connect(self, endpoint: Endpoint, address: Address, timeout: float | None) -> Connection:
         """The timeout is only for the first answer of the machine."""
         loop = asyncio.get_running_loop()
-        tls: ssl.SSLContext | None = await self._tls.result(self._patience) if self._tls else None
+        tls: ssl.SSLContext | None = await self._tls.result(self._timeout) if self._tls else None
         # asyncio disables Nagle's algorithm only on sockets that name their protocol.
         opened = socket.socket(address[0], socket.SOCK_STREAM, socket.IPPROTO_TCP)
         sockets.add(opened)
@@ -120,7 +120,7 @@ class ConnectionPool:
                 *others, last = [self.address] if self.address else await self._dialer.resolve(self.endpoint)
                 for address in others:
                     try:
-                        return await self._connect(address, min(_limits.ADDRESS_PATIENCE, self._dialer.options.attempt_timeout / 2))
+                        return await self._connect(address, min(_limits.ADDRESS_TIMEOUT, self._dialer.options.attempt_timeout / 2))
                     except (OSError, NoAnswer):
                         continue
                 return await self._connect(last, None if self.address else self._connect_timeout)

@@ -158,7 +158,7 @@ interface Attachment extends Source {
     public Message poll() throws NoAnswer {
       Message event = events.poll();
       if (event != null && event.has("attached")) {
-        events.extendPatience(Limits.EVENT_SILENCE_MAX);
+        events.extendTimeout(Limits.EVENT_SILENCE_MAX);
       }
       return event;
     }

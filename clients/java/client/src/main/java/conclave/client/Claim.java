@@ -148,12 +148,12 @@ class Claim implements Engine.Activity {
     /** A grant may have been on its way while this process was paused, so it counts only once the session is renewed. */
     private Grant takeGrant(Waker waker) {
       Session session = current.session();
-      boolean isLate = current.result().join().isDone() && !session.mayWork() && session.holds(current.operation());
-      if (isLate && !waker.hasCome(deadline)) {
+      boolean awaitsRenewal = current.result().join().isDone() && !session.mayWork() && session.holds(current.operation());
+      if (awaitsRenewal && !waker.hasCome(deadline)) {
         session.changed.runAtNextWake(waker);
         return null;
       }
-      ConclaveException error = conclude(current, isLate);
+      ConclaveException error = conclude(current, awaitsRenewal);
       if (error != null) {
         throw error;
       }
@@ -184,13 +184,13 @@ class Claim implements Engine.Activity {
   }
 
   /** Makes the grant and returns null, or returns why there is none. */
-  private ConclaveException conclude(Attempt current, boolean isLate) {
+  private ConclaveException conclude(Attempt current, boolean awaitsRenewal) {
     engine.checkOpen();
     Session session = current.session();
     Operation operation = current.operation();
     Ended ended = current.result().join();
-    if (isLate || !ended.isDone()) {
-      return session.errorOf(isLate ? new Ended(operation, Outcome.NOT_APPLIED, "TIMED_OUT", "") : ended);
+    if (awaitsRenewal || !ended.isDone()) {
+      return session.errorOf(awaitsRenewal ? new Ended(operation, Outcome.NOT_APPLIED, "TIMED_OUT", "") : ended);
     }
     if (!session.holds(operation)) {
       String reason = session.core.hasEnded() ? session.core.endReason() : "CLAIM_LOST";

@@ -466,7 +466,7 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
   /** Frees the job's slot and reports it. Returns false if that was done before. */
   private boolean finish(Job job, Report report) {
     return engine.monitor.get(() -> !job.isFinished && job.session.wholly(() -> {
-      Timer.Alarm patience = engine.threads.at(now() + engine.settings.timeout(), () -> engine.monitor.run(() -> forget(job)));
+      Timer.Alarm giveUp = engine.threads.at(now() + engine.settings.timeout(), () -> engine.monitor.run(() -> forget(job)));
       job.isFinished = true;
       if (job.hasSlot) {
         slots.release();
@@ -475,17 +475,17 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
       if (job.grant != null) {
         job.grant.lose("RELEASED", "its work has ended");
       }
-      send(job, report, patience);
+      send(job, report, giveUp);
       return true;
     }));
   }
 
-  private void send(Job job, Report report, Timer.Alarm patience) {
+  private void send(Job job, Report report, Timer.Alarm giveUp) {
     job.session.startSoon(job.session.operations.submit(report.kind(), report.body())).thenAccept(ended -> {
       Report other = ended.outcome() == Outcome.REJECTED ? insteadOf(report, ended) : null;
       if (other != null) {
         // The session is in the middle of a change.
-        engine.threads.at(now(), () -> engine.monitor.run(() -> send(job, other, patience)));
+        engine.threads.at(now(), () -> engine.monitor.run(() -> send(job, other, giveUp)));
         return;
       }
       // After any other outcome the event stream reports a loss, or the session has ended.
@@ -493,7 +493,7 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
         job.assignments.onReturned(job.id, ended.answer().number("revision"));
       }
       forget(job);
-      patience.cancel();
+      giveUp.cancel();
     });
   }
 

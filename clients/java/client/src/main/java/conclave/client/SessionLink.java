@@ -197,9 +197,9 @@ final class SessionLink {
         case "open", "keep_alive", "close" -> Post.Kind.ALONE;
         default -> request.waitsForName() ? Post.Kind.ALONE : request.givesBack() ? Post.Kind.RELEASE : Post.Kind.OPERATION;
       };
-      double patience = request.waitsForName() ? Clock.NEVER : engine.settings.attemptTimeout();
+      double timeout = request.waitsForName() ? Clock.NEVER : engine.settings.attemptTimeout();
       tries++;
-      return engine.cluster.post(target.endpoint(), new Post(kind, pathOf(request.kind()), body(), patience), onNews);
+      return engine.cluster.post(target.endpoint(), new Post(kind, pathOf(request.kind()), body(), timeout), onNews);
     }
 
     void cancel() {

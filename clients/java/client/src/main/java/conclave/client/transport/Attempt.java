@@ -84,8 +84,8 @@ public final class Attempt implements Waiting.Pending<Message>, Source {
   }
 
   /** Changes for how long a stream that has begun may be silent. */
-  public void extendPatience(double seconds) {
-    exchange.patience = seconds;
+  public void extendTimeout(double seconds) {
+    exchange.timeout = seconds;
   }
 
   /** There is a user, but access control was off at the last login. */

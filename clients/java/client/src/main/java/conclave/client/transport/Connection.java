@@ -45,7 +45,7 @@ final class Connection implements Link.Owner {
   /** The last sign of life in this exchange. */
   private double heardAt;
   /** This is null except while a large request has no response yet. */
-  private Escort escort;
+  private UploadWatchdog watchdog;
 
   Connection(Http http, ConnectionPool pool, ConnectionPool.Lane lane, Link link) {
     this.http = http;
@@ -81,7 +81,7 @@ final class Connection implements Link.Owner {
     }
     response = new Response(taken.size() > 1 || first.post.kind().isStream());
     heardAt = Double.NEGATIVE_INFINITY;
-    escort = output.remaining() > Limits.SMALL_BYTES_MAX ? new Escort(http, first, output.remaining()) : null;
+    watchdog = output.remaining() > Limits.SMALL_BYTES_MAX ? new UploadWatchdog(http, first, output.remaining()) : null;
     advance();
   }
 
@@ -153,7 +153,7 @@ final class Connection implements Link.Owner {
     if (state == State.OPENING) {
       advance();
     }
-    if (escort != null && escort.hasNewAnswer(moment)) {
+    if (watchdog != null && watchdog.hasNewAnswer(moment)) {
       onHeard();
     }
     if (deadline > moment) {
@@ -209,7 +209,7 @@ final class Connection implements Link.Owner {
       throw new ProtocolException("it has spoken without being asked");
     }
     if (state == State.BUSY) {
-      escort = null;
+      watchdog = null;
       onHeard();
     }
     for (String line; (line = response.nextLine(input)) != null; ) {

@@ -27,9 +27,9 @@ final class ConnectionPool {
     double deadlineOf(Exchange exchange) {
       if (endpoint.isLearned() && !wasReached) {
         // The connection is still opened after that, and serves the next attempt.
-        return exchange.begunAt + Math.min(exchange.patience, http.settings.detourTimeout());
+        return exchange.begunAt + Math.min(exchange.timeout, http.settings.detourTimeout());
       }
-      return Math.min(silentSince(exchange) + exchange.patience, Math.max(exchange.post.endBy(), exchange.begunAt + exchange.patience));
+      return Math.min(silentSince(exchange) + exchange.timeout, Math.max(exchange.post.endBy(), exchange.begunAt + exchange.timeout));
     }
 
     private double silentSince(Exchange exchange) {

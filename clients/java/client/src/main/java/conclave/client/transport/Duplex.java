@@ -29,7 +29,7 @@ public final class Duplex implements Link.Owner {
   private volatile NoAnswer failure;
   private volatile boolean isChanged = true;
   private volatile boolean hasLargePiece;
-  private volatile double patience;
+  private volatile double timeout;
   /** This is NEVER while no answer is owed. It changes only under the lock of the outbox. */
   private volatile double silentSince = Clock.NEVER;
   private volatile double pingAt = Clock.NEVER;
@@ -44,10 +44,10 @@ public final class Duplex implements Link.Owner {
   private double suspectedSince;
 
   /** It goes where the probe has gone, with the same token and the same name of the cluster. */
-  Duplex(Cluster cluster, Attempt probe, String method, double patience, Runnable onNews) {
+  Duplex(Cluster cluster, Attempt probe, String method, double timeout, Runnable onNews) {
     this.cluster = cluster;
     this.probe = probe;
-    this.patience = patience;
+    this.timeout = timeout;
     this.onNews = onNews;
     GrpcFrames frames = new GrpcFrames(inbox::add);
     http2 = new Http2(probe.headersForGrpc(method), piece -> {
@@ -99,7 +99,7 @@ public final class Duplex implements Link.Owner {
   public boolean takePing() {
     boolean isDue = now() >= pingAt;
     if (isDue) {
-      guard(patience);
+      guard(timeout);
     }
     return isDue;
   }
@@ -141,7 +141,7 @@ public final class Duplex implements Link.Owner {
 
   /** Sets for how many seconds the server may be silent, which is also the time until the next ping. */
   void guard(double seconds) {
-    patience = seconds;
+    timeout = seconds;
     pingAt = now() + Math.min(seconds, PING_INTERVAL_MAX);
     onChange();
   }
@@ -194,12 +194,12 @@ public final class Duplex implements Link.Owner {
       onNews.run();
     }
     double since = silentSince;
-    cluster.http.checkBy(Math.min(pingAt, since + (since == suspectedSince ? patience : Math.min(patience, Limits.SUSPECT_AFTER))));
+    cluster.http.checkBy(Math.min(pingAt, since + (since == suspectedSince ? timeout : Math.min(timeout, Limits.SUSPECT_AFTER))));
   }
 
   void checkDeadline(double moment) {
     double since = silentSince;
-    if (moment >= since + patience) {
+    if (moment >= since + timeout) {
       if (link != null) {
         link.distrustAddress();
       }

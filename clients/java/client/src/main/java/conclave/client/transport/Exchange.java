@@ -38,7 +38,7 @@ final class Exchange implements Waiting.Pending<Exchange.Reply> {
   final Runnable onNews;
 
   /** For how many seconds the server may be silent. */
-  volatile double patience;
+  volatile double timeout;
   volatile boolean isCancelled;
   /** Why another thread wants it to fail, or null. */
   volatile String trouble;
@@ -50,7 +50,7 @@ final class Exchange implements Waiting.Pending<Exchange.Reply> {
   /** This is null until the request is sent. */
   Connection connection;
   ConnectionPool.Lane lane;
-  /** The patience counts from this time. */
+  /** The timeout counts from this time. */
   double heardAt = begunAt;
 
   // Http guards these.
@@ -67,7 +67,7 @@ final class Exchange implements Waiting.Pending<Exchange.Reply> {
     this.post = post;
     this.headers = headers;
     this.onNews = onNews;
-    patience = post.patience();
+    timeout = post.timeout();
     body = post.body();
   }
 

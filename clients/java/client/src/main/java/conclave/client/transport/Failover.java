@@ -94,7 +94,7 @@ public final class Failover {
           LOG.log(WARNING, "Conclave: " + trouble() + "; still trying");
         }
         // A lone endpoint is often a load balancer, which may only have dropped a connection.
-        boolean getsSecondTry = failures == 1 && !(error instanceof NoAnswer silence && silence.isLate());
+        boolean getsSecondTry = failures == 1 && !(error instanceof NoAnswer silence && silence.isTimeout());
         if (++failuresInRound >= servers && !getsSecondTry) {
           failuresInRound = 0;
           learnedLeft = known.size();

@@ -385,14 +385,14 @@ final class Http {
     if (exchange.connection == null) {
       return exchange.lane.deadlineOf(exchange);
     }
-    double usual = Math.max(exchange.heardAt + exchange.patience, exchange.post.answerBy());
+    double usual = Math.max(exchange.heardAt + exchange.timeout, exchange.post.answerBy());
     return exchange.isFull() ? Clock.NEVER : Math.max(usual, Math.min(advancesUntil(exchange), exchange.post.endBy()));
   }
 
   /** A renewal that trickles in is worth nothing, and another server may be quicker. */
   private static double advancesUntil(Exchange exchange) {
     boolean mayAdvance = exchange.connection != null && exchange.post.kind() != Post.Kind.ALONE;
-    return mayAdvance ? exchange.connection.heardAt() + exchange.patience : Double.NEGATIVE_INFINITY;
+    return mayAdvance ? exchange.connection.heardAt() + exchange.timeout : Double.NEGATIVE_INFINITY;
   }
 
   private void checkDeadlines() {

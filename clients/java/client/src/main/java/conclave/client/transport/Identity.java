@@ -8,8 +8,8 @@ final class Identity {
 
   private Identity() {}
 
-  static Post question(double patience) {
-    return new Post(Post.Kind.ALONE, PATH, new Message(), patience);
+  static Post question(double timeout) {
+    return new Post(Post.Kind.ALONE, PATH, new Message(), timeout);
   }
 
   /** Returns null if the answer names no cluster. */

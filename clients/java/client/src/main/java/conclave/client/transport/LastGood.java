@@ -49,8 +49,8 @@ public final class LastGood<T> {
   }
 
   /** Returns the time from which get() is as good as it will be. */
-  double readyAt(double patience) {
-    return !isLoading ? Double.NEGATIVE_INFINITY : value == null ? Double.POSITIVE_INFINITY : begunAt + patience;
+  double readyAt(double timeout) {
+    return !isLoading ? Double.NEGATIVE_INFINITY : value == null ? Double.POSITIVE_INFINITY : begunAt + timeout;
   }
 
   /** Returns null if no load has ever succeeded. */

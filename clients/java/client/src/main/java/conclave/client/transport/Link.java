@@ -151,8 +151,8 @@ final class Link {
 
   private boolean findAddresses() throws NoAnswer {
     if (addresses == null) {
-      double patience = http.settings.detourTimeout() / 2;
-      double readyAt = Math.max(host.addresses.readyAt(patience), context == null ? Double.NEGATIVE_INFINITY : context.readyAt(patience));
+      double timeout = http.settings.detourTimeout() / 2;
+      double readyAt = Math.max(host.addresses.readyAt(timeout), context == null ? Double.NEGATIVE_INFINITY : context.readyAt(timeout));
       if (now() < readyAt) {
         http.checkBy(readyAt);
         return false;
@@ -186,7 +186,7 @@ final class Link {
           channel.setOption(StandardSocketOptions.TCP_NODELAY, true);
           key = channel.register(http.selector(), SelectionKey.OP_CONNECT, owner);
           channel.connect(new InetSocketAddress(address, endpoint.port()));
-          nextAddressAt = now() + Math.min(Limits.ADDRESS_PATIENCE, http.settings.attemptTimeout() / 2);
+          nextAddressAt = now() + Math.min(Limits.ADDRESS_TIMEOUT, http.settings.attemptTimeout() / 2);
         }
         if (!channel.finishConnect()) {
           leaveTimeForOtherAddresses();

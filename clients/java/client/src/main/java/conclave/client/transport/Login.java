@@ -36,7 +36,7 @@ public final class Login {
   private String token;
 
   private volatile List<String> passwords;
-  private double nextProbeAt = Double.NEGATIVE_INFINITY;
+  private double nextTryAt = Double.NEGATIVE_INFINITY;
 
   Login(Settings settings, Threads threads, Authenticator authenticator) {
     this.settings = settings;
@@ -77,9 +77,9 @@ public final class Login {
       if (token != null && !token.isEmpty()) {
         return true;
       }
-      isOwn = now() >= nextProbeAt;
+      isOwn = now() >= nextTryAt;
       if (isOwn) {
-        nextProbeAt = now() + RETRY_DELAY;
+        nextTryAt = now() + RETRY_DELAY;
       }
       attempt = isOwn ? sharedAttempt(endpoint) : attempts.get(endpoint);
     }
@@ -89,7 +89,7 @@ public final class Login {
       if (isOwn && error instanceof RejectedException refusal && refusal.reason().equals("UNAUTHENTICATED")) {
         LOG.log(WARNING, "Conclave: access control was enabled, and '" + settings.user() + "' cannot log in: " + error.getMessage());
         synchronized (this) {
-          nextProbeAt = now() + WRONG_PASSWORD_DELAY;
+          nextTryAt = now() + WRONG_PASSWORD_DELAY;
         }
       }
       return false;

@@ -6,7 +6,7 @@ public final class NoAnswer extends Exception {
   private static final String LATE = "no answer in time";
 
   private final boolean mayHaveArrived;
-  private final boolean isLate;
+  private final boolean isTimeout;
   private final boolean wasQuiet;
   private boolean isBehind;
   private boolean isTooSlow;
@@ -15,10 +15,10 @@ public final class NoAnswer extends Exception {
     this(why, true, false, false);
   }
 
-  private NoAnswer(String why, boolean mayHaveArrived, boolean isLate, boolean wasQuiet) {
+  private NoAnswer(String why, boolean mayHaveArrived, boolean isTimeout, boolean wasQuiet) {
     super(why, null, false, false);
     this.mayHaveArrived = mayHaveArrived;
-    this.isLate = isLate;
+    this.isTimeout = isTimeout;
     this.wasQuiet = wasQuiet;
   }
 
@@ -60,8 +60,8 @@ public final class NoAnswer extends Exception {
     return mayHaveArrived;
   }
 
-  boolean isLate() {
-    return isLate;
+  boolean isTimeout() {
+    return isTimeout;
   }
 
   /** A watch has begun and then had nothing to say, which is no sign of trouble. */

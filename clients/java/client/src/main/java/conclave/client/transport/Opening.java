@@ -14,9 +14,9 @@ import java.util.concurrent.atomic.AtomicBoolean;
  */
 public final class Opening {
   /** A proxy that waits for the end of a request never answers a stream. */
-  private static final double GREETING_PATIENCE_MAX = 1;
+  private static final double GREETING_TIMEOUT_MAX = 1;
   /** A client that is known to be behind such a proxy must not spend its TTL on finding that out again. */
-  private static final double GREETING_PATIENCE_AFTER_FALLBACK = 0.1;
+  private static final double GREETING_TIMEOUT_AFTER_FALLBACK = 0.1;
   /** A greeting needs up to this many round trips, with TCP and TLS, where a probe may have needed one. */
   private static final int GREETING_ROUND_TRIPS = 4;
 
@@ -77,7 +77,7 @@ public final class Opening {
         return stream.poll() != null;
       } catch (NoAnswer error) {
         // A cut may be an accident, and costs little time. So it counts for less, unless a proxy is known to be there.
-        evidence += error.isLate() || cluster.fallback.isInUse ? Limits.STREAM_CUTS / Limits.STREAM_TRIES : 1;
+        evidence += error.isTimeout() || cluster.fallback.isInUse ? Limits.STREAM_CUTS / Limits.STREAM_TRIES : 1;
         lastFailure = error;
         stream = null;
         ask();
@@ -92,11 +92,11 @@ public final class Opening {
   }
 
   /** Returns the stream, whose server may from now on be silent for that many seconds, or null if the caller must use JSON. */
-  public Duplex result(double patience) {
+  public Duplex result(double timeout) {
     cluster.fallback.isInUse = stream == null;
     if (stream != null) {
       stream.onAnswered(0);
-      stream.guard(patience);
+      stream.guard(timeout);
     }
     return stream;
   }
@@ -126,9 +126,9 @@ public final class Opening {
   }
 
   private void greet() throws NoAnswer {
-    double patience = (cluster.fallback.isInUse ? GREETING_PATIENCE_AFTER_FALLBACK : GREETING_PATIENCE_MAX)
+    double timeout = (cluster.fallback.isInUse ? GREETING_TIMEOUT_AFTER_FALLBACK : GREETING_TIMEOUT_MAX)
         + GREETING_ROUND_TRIPS * (now() - probedAt);
-    stream = new Duplex(cluster, probe, method.path, Math.min(patience, question.patience() / Limits.STREAM_TRIES), onNews);
+    stream = new Duplex(cluster, probe, method.path, Math.min(timeout, question.timeout() / Limits.STREAM_TRIES), onNews);
     stream.send(0, method.greeting, true);
     cluster.http.open(stream);
   }

@@ -8,11 +8,11 @@ import conclave.client.wire.Message;
 import java.util.List;
 
 /**
- * The request of one attempt, and its time limits. It fails when the server has been silent for `patience` seconds. It waits for a busy
+ * The request of one attempt, and its time limits. It fails when the server has been silent for `timeout` seconds. It waits for a busy
  * connection, and goes on while it advances, until `endBy`. Once it is sent, it waits for its answer at least until `answerBy`. The
  * history is null if any cluster may answer.
  */
-public record Post(Kind kind, String path, List<Message> messages, double patience, double endBy, double answerBy, History history) {
+public record Post(Kind kind, String path, List<Message> messages, double timeout, double endBy, double answerBy, History history) {
   /** Proxies close a connection that is idle for long. */
   private static final double HEARTBEAT_MAX = 10;
 
@@ -42,16 +42,16 @@ public record Post(Kind kind, String path, List<Message> messages, double patien
     }
   }
 
-  public Post(Kind kind, String path, Message body, double patience) {
-    this(kind, path, List.of(body), patience, Clock.NEVER, Double.NEGATIVE_INFINITY, null);
+  public Post(Kind kind, String path, Message body, double timeout) {
+    this(kind, path, List.of(body), timeout, Clock.NEVER, Double.NEGATIVE_INFINITY, null);
   }
 
-  public static Post watch(String path, List<Message> messages, double patience) {
-    return new Post(Kind.WATCH, path, messages, patience, Clock.NEVER, Double.NEGATIVE_INFINITY, null);
+  public static Post watch(String path, List<Message> messages, double timeout) {
+    return new Post(Kind.WATCH, path, messages, timeout, Clock.NEVER, Double.NEGATIVE_INFINITY, null);
   }
 
   public Post within(History kept) {
-    return new Post(kind, path, messages, patience, endBy, answerBy, kept);
+    return new Post(kind, path, messages, timeout, endBy, answerBy, kept);
   }
 
   byte[] body() {
@@ -72,7 +72,7 @@ public record Post(Kind kind, String path, List<Message> messages, double patien
       lines.append("Grpc-Metadata-Hasleader: true\r\n");
     }
     if (kind == Kind.WATCH) {
-      long millis = (long) Math.ceil(1000 * Math.min(patience / 3, HEARTBEAT_MAX));
+      long millis = (long) Math.ceil(1000 * Math.min(timeout / 3, HEARTBEAT_MAX));
       lines.append("Grpc-Metadata-Conclave-Heartbeat-Ms: ").append(millis).append("\r\n");
     }
     return lines.toString();

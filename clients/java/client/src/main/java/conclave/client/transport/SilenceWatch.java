@@ -33,7 +33,7 @@ final class SilenceWatch {
   }
 
   void add(Exchange exchange) {
-    if (!exchange.post.kind().isStream() && exchange.post.patience() < Clock.NEVER) {
+    if (!exchange.post.kind().isStream() && exchange.post.timeout() < Clock.NEVER) {
       add(new Wait(exchange.endpoint, exchange.begunAt, () -> exchange.hasEnded, exchange::giveUp));
     }
   }

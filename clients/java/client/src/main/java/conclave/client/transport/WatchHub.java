@@ -24,7 +24,7 @@ final class WatchHub {
   /** About this much memory holds a decoded message or event, apart from keys and values. */
   private static final int OVERHEAD_BYTES = 600;
   /** A client with a tiny timeout must not flood its server with pings. */
-  private static final double PATIENCE_MIN = 0.2;
+  private static final double TIMEOUT_MIN = 0.2;
   /** Where watches have fallen back to JSON, the stream is tried again after this many seconds. */
   private static final double FALLBACK_LASTS = 60;
   /** A server gives this id to a report of progress for all watches, and to the refusal of a new one. */
@@ -105,7 +105,7 @@ final class WatchHub {
 
   private void advance() throws NoAnswer {
     if (stream == null && fellBackAt == Clock.NEVER && opening.poll()) {
-      stream = opening.result(Math.max(cluster.settings.timeout() / 2, PATIENCE_MIN));
+      stream = opening.result(Math.max(cluster.settings.timeout() / 2, TIMEOUT_MIN));
       if (stream == null) {
         fellBackAt = now();
         users.forEach(tell);

@@ -49,7 +49,7 @@ public final class Limits {
   /** This is the time without an answer after which a read precedes a write. */
   public static final double PROBE_AFTER = 1.0;
   /** This is the time to connect to an address, if its name has a further one. */
-  public static final double ADDRESS_PATIENCE = 0.5;
+  public static final double ADDRESS_TIMEOUT = 0.5;
   /** This is the time for which an idle connection is kept, well before a server would close it. */
   public static final double IDLE_MAX = 30.0;
   /** This is the number of connections that a call tries to find its session's server behind a balancer. */

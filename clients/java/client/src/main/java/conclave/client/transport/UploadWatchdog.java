@@ -8,18 +8,18 @@ import conclave.client.wire.Limits;
  * Kernels and proxies hide how far an upload has come. So it gets time by its size, for as long as its server answers on another
  * connection. Only the thread of the connections uses this.
  */
-final class Escort {
+final class UploadWatchdog {
   private final Http http;
   private final Exchange upload;
   private final double endsAt;
   private double askAt;
   private Exchange question;
 
-  Escort(Http http, Exchange upload, int bytes) {
+  UploadWatchdog(Http http, Exchange upload, int bytes) {
     this.http = http;
     this.upload = upload;
     endsAt = now() + (double) bytes / Limits.UPLOAD_RATE_MIN;
-    askAt = upload.heardAt + upload.patience / 3;
+    askAt = upload.heardAt + upload.timeout / 3;
     http.checkBy(askAt);
   }
 
@@ -33,8 +33,8 @@ final class Escort {
         return reply != null && reply.status() == 200;
       }
       if (question == null && moment >= askAt && moment < endsAt) {
-        askAt = moment + upload.patience / 3;
-        question = http.send(upload.endpoint, Identity.question(upload.patience), "", "", () -> http.checkBy(now()));
+        askAt = moment + upload.timeout / 3;
+        question = http.send(upload.endpoint, Identity.question(upload.timeout), "", "", () -> http.checkBy(now()));
       }
       return false;
     } catch (NoAnswer silence) {
