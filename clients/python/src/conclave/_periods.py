@@ -91,7 +91,7 @@ class PeriodRecord:
                                          "and writable") from None
 
 
-class Schedule:
+class PeriodicEnqueuer:
     """Enqueues a task once in each period."""
 
     def __init__(self, engine: Engine, period: float, queue: str, value: Value, name: str | None) -> None:

@@ -28,7 +28,7 @@ from ._handles import AssignedItem, AssignedTask, Guard, check_finished, grant_o
 from ._keys import ByKey, Expected, KeyValue, Listing, Transaction, TxnResult, range_of_prefix, read_range
 from ._options import Arguments, Endpoints, read_options
 from ._outcomes import Outcome, outcome_of
-from ._periods import PeriodRecord, Schedule, checked_period_ms
+from ._periods import PeriodicEnqueuer, PeriodRecord, checked_period_ms
 from ._replies import Reply
 from ._runtime import io_loop, is_io_thread, now, submit
 from ._watches import Change, ElectionWatch, KeyWatch
@@ -277,7 +277,7 @@ class Client:
         `name` identifies the schedule. By default it is derived from the period and the value.
         """
         with logging_errors(f"enqueue a periodic task to {queue!r}"):
-            _run_worker(Schedule(self._engine.get(), period, queue, value, name))
+            _run_worker(PeriodicEnqueuer(self._engine.get(), period, queue, value, name))
 
     # The operators' calls
     create_pool = _as_method(_administration.create_pool)
@@ -396,7 +396,7 @@ def _wait_for_end(reply: Reply[T]) -> T | None:
     return None if is_io_thread() else reply.result()
 
 
-def _run_worker(worker: Worker | Schedule) -> None:
+def _run_worker(worker: Worker | PeriodicEnqueuer) -> None:
     running, pid = None, os.getpid()
     try:
         running = submit(worker.run())

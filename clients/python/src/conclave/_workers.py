@@ -24,7 +24,7 @@ from ._keys import Transaction
 from ._log import log
 from ._operations import RETRY_DELAY, Ended, ItemsUpdated, Operation, Stage
 from ._outcomes import INTERRUPTED, Outcome, outcome_of
-from ._periods import Schedule
+from ._periods import PeriodicEnqueuer
 from ._prefetch import Prefetcher
 from ._replies import Reply
 from ._runtime import NoThread, io_loop, spawn
@@ -416,7 +416,7 @@ def drain_workers(engine: Engine, keep: float) -> None:
         for activity in list(engine.activities):
             if isinstance(activity, Worker):
                 activity.drain(keep_ms)
-            elif isinstance(activity, Schedule):
+            elif isinstance(activity, PeriodicEnqueuer):
                 activity.stop()
 
     keep_ms = checked_milliseconds("keep", keep, _limits.POOL_REJOIN_MAX)

@@ -40,7 +40,7 @@ from ._log import log
 from ._mailbox import call_soon
 from ._options import Arguments, Endpoints, read_options
 from ._outcomes import INTERRUPTED, Outcome, outcome_of
-from ._periods import PeriodRecord, Schedule, checked_period_ms
+from ._periods import PeriodicEnqueuer, PeriodRecord, checked_period_ms
 from ._replies import Reply
 from ._runtime import io_loop, now, submit
 from ._schedules import ScheduleDescription
@@ -255,7 +255,7 @@ class Client:
 
     async def every(self, period: float, queue: str, value: Value, *, name: str | None = None) -> None:
         with logging_errors(f"enqueue a periodic task to {queue!r}"):
-            await _run_worker(Schedule(self._engine.get(), period, queue, value, name))
+            await _run_worker(PeriodicEnqueuer(self._engine.get(), period, queue, value, name))
 
     # The operators' calls
     create_pool = _as_method(_administration.create_pool)
@@ -380,7 +380,7 @@ async def _result_of(future: Reply[T]) -> T:
     return future.result() if future.done() else await future.on_this_loop()
 
 
-async def _run_worker(worker: Worker | Schedule) -> None:
+async def _run_worker(worker: Worker | PeriodicEnqueuer) -> None:
     def on_closed_loop() -> None:
         log.error("Conclave: a worker ends and gives back its work, because its event loop was closed")
         worker.stop()
