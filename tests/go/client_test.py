@@ -57,7 +57,7 @@ class NewProject(unittest.TestCase):
         self.project = self.directory / "project"
         subprocess.run([sys.executable, "-B", ROOT / "tools/package/libraries.py", "--only", "go", self.project], check=True, timeout=60)
         (self.project / "main.go").write_text(re.findall(r"```go\n(.*?)```", self.PAGE, re.S)[1])
-        self.from_archive, self.from_tag = re.findall(r"```console\n(.*?)```", self.PAGE, re.S)
+        self.from_archive, self.from_branch = re.findall(r"```console\n(.*?)```", self.PAGE, re.S)
         # Git reads the page's address from a local repository, and may use nothing but files.
         (self.directory / "gitconfig").write_text(
             f'[url "file://{self.directory}/conclave.git"]\ninsteadOf = https://git.example.com/conclave\n'
@@ -87,14 +87,16 @@ class NewProject(unittest.TestCase):
         with cluster.make(suite.OPTIONS, 1) as servers:
             check_mailer([self.project / "mailer"], servers.endpoints)
 
-    def test_it_takes_each_module_from_its_tag(self) -> None:
+    def test_it_takes_the_module_from_a_branch_and_each_from_its_tag(self) -> None:
         (steps,) = self.project.glob("*-tags.txt")
         version = "v" + steps.name.split("-")[1]
         shutil.copytree(CLIENT, self.directory / "clone/clients/go")
-        self.shell(f"""git init -q --bare ../conclave.git; git init -q; git remote add origin ../conclave.git
-                       git add .; git commit -q -m test; git tag -a -m test {version}; sh -e {steps}""", self.directory / "clone")
-        self.follow(self.from_tag)
+        self.shell("""git init -q -b main --bare ../conclave.git; git init -q -b main; git remote add origin ../conclave.git
+                      git add .; git commit -q -m test; git push -q origin main""", self.directory / "clone")
+        self.follow(self.from_branch)
         self.assertEqual(len((self.project / "go.sum").read_text().splitlines()), 2, "it has no dependencies")
+        self.shell(f"git tag -a -m test {version}; sh -e {steps}", self.directory / "clone")
+        self.shell(f"go mod download git.example.com/conclave.git/clients/go@{version}", self.directory, GOPRIVATE="git.example.com")
         for adapter in "kubelock", "gocronlock":
             found = json.loads(self.shell(f"go mod download -json git.example.com/conclave.git/clients/go/{adapter}@{version}",
                                           self.directory, GOPRIVATE="git.example.com"))
