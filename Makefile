@@ -54,7 +54,7 @@ nightly:
 release-check:
 	@tools/nightly.py --release $(if $(FOR),--for $(FOR)) $(ONLY)
 
-## make package   all that users install, in build/release/dist/: the server as a tarball, a .deb and an OCI image, and the libraries
+## make package   all that users install, in build/release/dist/: the server as a tarball, a .deb, an OCI image and a wheel, and the libraries
 ##                ARCH=arm64 builds into build/arm64/dist/; PROFILED=1 builds twice, for a faster server, into build/profiled/dist/
 package server-packages: ARCH =
 package:

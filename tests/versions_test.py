@@ -12,10 +12,10 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 NUMBER = r"(\d+\.\d+\.\d+)"
 MAVEN = rf"<artifactId>conclave[\w-]*</artifactId>\s*<version>{NUMBER}"
 GO_MODULE = rf"conclave\.example/conclave\S* v{NUMBER}"
-FILE_OR_IMAGE = rf"\bconclave(?:[-_]client)?[-_:]{NUMBER}"
+FILE_OR_IMAGE = rf"\bconclave(?:[-_]client|_server)?[-_:]{NUMBER}"
 # Every file that a glob matches must state the version at least once.
 STATEMENTS = {
-    "clients/python/pyproject.toml": rf'(?m)^version = "{NUMBER}"',
+    "clients/python/pyproject.toml": rf'(?m)(?:^version = "|conclave-server==){NUMBER}',
     "clients/java/pom.xml": MAVEN,
     "clients/java/*/pom.xml": MAVEN,
     "clients/go/*/go.mod": GO_MODULE,
@@ -23,9 +23,9 @@ STATEMENTS = {
     "bench/java/pom.xml": MAVEN,
     "deploy/helm/Chart.yaml": rf"(?m)^(?:version|appVersion): {NUMBER}",
     "deploy/kubernetes/kustomization.yaml": rf"newTag: {NUMBER}",
-    "docs/clients/go.md": rf"(?:conclave-|@v){NUMBER}",
+    "docs/clients/go.md": rf"conclave-{NUMBER}",
     "docs/clients/java.md": rf"(?:<version>|conclave-(?:client[-:])?){NUMBER}",
-    "docs/clients/python.md": rf"(?:conclave_client-|@v){NUMBER}",
+    "docs/clients/python.md": FILE_OR_IMAGE,
     "docs/operate/versions.md": rf"feature level \|\n.*\n\| {NUMBER}",
     "docs/operate/install.md": FILE_OR_IMAGE,
     "docs/operate/kubernetes.md": FILE_OR_IMAGE,

@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 import unittest
+import zipfile
 
 from harness import HOST, ROOT, SKIPPED, cluster, suite
 from harness.suite import OPTIONS
@@ -72,7 +73,7 @@ class Arm64(unittest.TestCase):
             self.assertEqual(run(*self.x86, "kv", "get", prefix + key, "-o", "raw", "--endpoints", server.endpoint), value, key)
 
     def test_the_packages_hold_the_same_arm64_binary(self):
-        self.assertEqual(run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=OPTIONS.dist).count(b": OK"), 3)
+        self.assertEqual(run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=OPTIONS.dist).count(b": OK"), 4)
         self.assertEqual(run("dpkg-deb", "--field", self.package(".deb"), "Architecture"), b"arm64\n")
         run("dpkg-deb", "--extract", self.package(".deb"), self.directory / "deb")
         image = self.package(".oci.tar")
@@ -80,6 +81,9 @@ class Arm64(unittest.TestCase):
         self.assertEqual(json.loads(run("tar", "-xOf", image, manifest["Config"]))["architecture"], "arm64")
         in_image = run("tar", "-xzO", "usr/bin/conclave", input=run("tar", "-xOf", image, *manifest["Layers"]))
         self.assertTrue(self.binary.read_bytes() == (self.directory / "deb/usr/bin/conclave").read_bytes() == in_image)
+        with zipfile.ZipFile(self.package("-manylinux2014_aarch64.musllinux_1_1_aarch64.whl")) as wheel:
+            (script,) = [path for path in wheel.namelist() if path.endswith("/scripts/conclave")]
+            self.assertTrue(wheel.read(script) == in_image)
         self.assertIn(b".TH ", (self.directory / "share/man/man1/conclave.1").read_bytes())
 
     def test_a_kernel_with_pages_of_64_kib_can_load_it(self):

@@ -29,6 +29,11 @@ def package(suffix):
     return found
 
 
+def server_wheel() -> pathlib.Path:
+    (found,) = (OPTIONS.build / "dist").glob("conclave_server-*.whl")
+    return found
+
+
 def tool(name, unpacked_in=None):
     """Finds a program on PATH, or in the directory below build/ where tools/setup.sh has put it. Skips the test otherwise."""
     found = shutil.which(name) or shutil.which(name, path=ROOT / "build" / (unpacked_in or f"{name}/usr/bin"))

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
-"""Writes the tarball, the Debian package, the image and their checksums to dist/ in the build directory.
+"""Writes the tarball, the Debian package, the image, the server's wheel and their checksums to dist/ in the build directory.
 
-All three contain the same static binary. `make package` builds it and runs this, and then libraries.py.
+All four contain the same static binary. `make package` builds it and runs this, and then libraries.py.
 """
 import argparse
 import os
@@ -15,6 +15,7 @@ import checksums
 import deb
 import image
 import licences
+import server_wheel
 
 
 def stage(build: pathlib.Path, tree: pathlib.Path, strip: str, sysroot: pathlib.Path) -> None:
@@ -35,6 +36,7 @@ def write_packages(tree: pathlib.Path, version: str, directory: pathlib.Path) ->
     (directory / f"{name}.tar.gz").write_bytes(archives.compress(tarball.to_bytes()))
     deb.write(tree, version, architecture, directory / f"conclave_{version}_{architecture}.deb")
     image.write(tree, version, directory / f"{name}.oci.tar")
+    server_wheel.write(tree, version, architecture, directory)
     checksums.write(directory)
 
 

@@ -152,6 +152,8 @@ def installed(tmp_path_factory):
     folder = tmp_path_factory.mktemp("packages")
     subprocess.run([sys.executable, "-B", ROOT / "tools/package/libraries.py", "--only", "python", folder], check=True, timeout=600)
     commands = re.search(r"```console\n(.*?)```", (ROOT / "docs/clients/python.md").read_text(), re.S)[1].replace("$ ", "")
+    # tests/packages installs the server's wheel too.
+    commands = commands.replace("[server]", "")
     subprocess.run(["bash", "-ec", commands], cwd=folder, env=os.environ | {"PYTHONPATH": ""}, check=True, timeout=300)
     environment = folder / ".venv"
     (wheel,), (source,) = folder.glob("*.whl"), folder.glob("*.tar.gz")

@@ -49,7 +49,8 @@ class Server:
         wanted = os.environ.get("CONCLAVE_BINARY") or "conclave"
         binary = shutil.which(wanted) or shutil.which(wanted, path=sysconfig.get_path("scripts"))
         if not binary:
-            raise FileNotFoundError(f"there is no program {wanted!r}: install conclave, or set CONCLAVE_BINARY or CONCLAVE_TEST_ENDPOINTS")
+            raise FileNotFoundError(f"there is no program {wanted!r}: install the wheel conclave_server of this release, "
+                                    "or set CONCLAVE_BINARY or CONCLAVE_TEST_ENDPOINTS")
         # The server would take these for flags.
         environment = {name: value for name, value in os.environ.items() if not name.startswith("CONCLAVE_")}
         # Older servers ignore this variable, but would refuse its flag.
