@@ -168,7 +168,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--jobs", type=int, default=os.cpu_count())
     parser.add_argument("--only", help="one group: the name of a file in tests/planted")
-    parser.add_argument("--bug", type=int, help="one bug")
+    parser.add_argument("--bug", type=int, nargs="+", metavar="NUMBER", help="only these bugs")
     parser.add_argument("--seeds-needed", metavar="SUITE", help="instead: the first seed of this suite that finds each bug")
     parser.add_argument("--most", type=int, default=200, help="seeds tried for that")
     parser.add_argument("--check", action="store_true", help="only whether all can be planted")
@@ -177,8 +177,9 @@ def main() -> int:
     if arguments.check:
         edited(every_bug)
         return 0
-    bugs = [bug for bug in every_bug if arguments.only in (None, bug["group"]) and arguments.bug in (None, bug["number"])]
-    if not bugs:
+    chosen = set(arguments.bug or ())
+    bugs = [bug for bug in every_bug if arguments.only in (None, bug["group"]) and (not chosen or bug["number"] in chosen)]
+    if not bugs or len(bugs) < len(chosen):
         parser.error("tests/planted has no such group or bug")
     # The copy has them all, whichever are chosen, so that one group after another needs only one build.
     make_copy(every_bug)
