@@ -9,8 +9,8 @@ import unittest
 import pytest
 from support import LIMIT, ROOT, eventually, python_blocks, run_python
 
-import conclave
-from conclave.testing import Server
+import conclave.aio
+from conclave.testing import Server, wait_until
 
 
 @pytest.fixture(autouse=True)
@@ -109,3 +109,55 @@ def test_it_is_found_among_the_scripts(monkeypatch, tmp_path):
     monkeypatch.setattr("sysconfig.get_path", {"scripts": str(tmp_path)}.get)
     with Server() as server:
         assert server.connect().get("k") is None
+
+
+@pytest.mark.parametrize("packages", [".", "lib/python3/site-packages"])
+def test_the_wheels_server_comes_before_the_path(monkeypatch, tmp_path, packages):
+    (tmp_path / packages / "conclave_server-1.dist-info").mkdir(parents=True)
+    (tmp_path / packages / "conclave").symlink_to(ROOT / "clients/python/src/conclave")
+    for folder, program in ("bin", os.path.abspath(os.environ["CONCLAVE_BINARY"])), ("other", "/bin/false"):
+        (tmp_path / folder).mkdir()
+        (tmp_path / folder / "conclave").symlink_to(program)
+    monkeypatch.setattr("conclave.testing.__file__", str(tmp_path / packages / "conclave/testing.py"))
+    monkeypatch.delenv("CONCLAVE_BINARY")
+    monkeypatch.setenv("PATH", str(tmp_path / "other"))
+    with Server() as server:
+        monkeypatch.setenv("PATH", "/nowhere")
+        with server.as_environment():
+            subprocess.run(["conclave", "kv", "put", "k", "v"], check=True, timeout=LIMIT)
+        assert server.connect().get("k").value == b"v"
+
+
+def test_a_keeper_that_is_terminated_leaves_nothing(tmp_path):
+    with Server() as server:
+        server._keeper.terminate()
+        eventually(lambda: os.listdir(tmp_path) == [])
+
+
+def test_a_schedule_can_run_as_soon_as_its_service_has_started(monkeypatch):
+    declare = conclave._service.declare_schedule
+
+    async def declare_slowly(*arguments, **options):
+        await asyncio.sleep(0.3)
+        await declare(*arguments, **options)
+
+    monkeypatch.setattr("conclave._service.declare_schedule", declare_slowly)
+    service = conclave.aio.Service(user="", cacert="", cluster_id="")
+
+    @service.cron("report", "30 2 * * *")
+    async def report(task):
+        pass
+
+    async def run():
+        async with service:
+            return await service.client.run_schedule("report")
+
+    for _ in range(2):
+        with Server() as server, server.as_environment():
+            assert asyncio.run(run())
+
+
+def test_a_wait_returns_its_result_or_fails():
+    assert wait_until(["done", None, None].pop) == "done"
+    with pytest.raises(AssertionError, match="still returns None"):
+        wait_until(lambda: None, timeout=0.05)

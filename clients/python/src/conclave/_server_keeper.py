@@ -3,6 +3,7 @@
 It prints the server's address, or else an empty line and the server's log.
 """
 import pathlib
+import signal
 import subprocess
 import sys
 import tempfile
@@ -25,9 +26,11 @@ def keep(directory: pathlib.Path, binary: str, *flags: str) -> None:
             if ready:
                 sys.stdin.readline()
         finally:
+            timer.cancel()
             server.kill()
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with tempfile.TemporaryDirectory(prefix="conclave-testing-") as name:
         keep(pathlib.Path(name), *sys.argv[1:])

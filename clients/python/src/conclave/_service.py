@@ -7,12 +7,14 @@ import datetime
 import functools
 import inspect
 import os
+import threading
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, TypeVar, Unpack
 
 from . import _limits, _threads, aio
 from ._administration import QueueSettings, _wire_settings
 from ._declarations import declare_pool, declare_queue, declare_schedule
+from ._engine import EngineHandle
 from ._errors import Rejected
 from ._handles import Guard
 from ._log import log
@@ -31,6 +33,8 @@ GRACE = 25.0
 # A leader that has failed campaigns again after this many seconds. The pause doubles while it keeps failing.
 LEADER_PAUSE_MIN = 1.0
 LEADER_PAUSE_MAX = 10.0
+# In a test, a start waits this long for the schedules. It must not fail, because the test may have stopped the server on purpose.
+TEST_START_TIMEOUT = 5.0
 
 # The service whose function is running.
 current_service: contextvars.ContextVar[object] = contextvars.ContextVar("conclave.service", default=None)
@@ -74,6 +78,7 @@ class BaseService(abc.ABC):
         self._parts: dict[str, Part] = {}
         # The part to which each running call of a function belongs.
         self._working: dict[object, str] = {}
+        self._schedules_declared: dict[str, threading.Event] = {}
         self._last_run: Run | None = None
 
     @abc.abstractmethod
@@ -151,11 +156,13 @@ class BaseService(abc.ABC):
 
             # A bad line must end the first copy of its release, and not all of them once the old release is gone.
             if await run.unless_stopped(declare_schedule(engine, name, named, may_change=False)):
+                self._schedules_declared[name].set()
                 await run.unless_stopped(run.declarer.elect(f"{name}.declarer", declare))
 
         def register(function: F) -> F:
             register_worker(function)
             self._parts[f"the schedule {name!r}"] = part
+            self._schedules_declared[name] = threading.Event()
             return function
 
         return register
@@ -201,7 +208,15 @@ class BaseService(abc.ABC):
 
     def _start(self, run: Run) -> Reply[None]:
         self._last_run = run
-        return submit(run.supervise(self._parts, self._working))
+        for declared in self._schedules_declared.values():
+            declared.clear()
+        ended = submit(run.supervise(self._parts, self._working))
+        # Only a test redirects clients, and its next line may run a schedule.
+        if EngineHandle.redirect:
+            deadline = now() + TEST_START_TIMEOUT
+            for declared in self._schedules_declared.values():
+                declared.wait(deadline - now())
+        return ended
 
     @contextlib.contextmanager
     def _running_with_signals(self) -> Iterator[Reply[None]]:

@@ -3,7 +3,7 @@
     with conclave.testing.Server() as server:
         client = server.connect()
 
-The server is the program that CONCLAVE_BINARY names, or else `conclave` on the PATH or among this Python's scripts. It listens on free
+The server is the program that CONCLAVE_BINARY names, or else that of the server's wheel, or `conclave` on the PATH. It listens on free
 ports of loopback, and keeps 36 MiB in the directory for temporary files. Under pytest, ask for the fixture `conclave_client`,
 `conclave_server` or `conclave_environment` instead.
 
@@ -17,9 +17,10 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import time
 import unittest.mock
-from collections.abc import Iterator
-from typing import Self, Unpack
+from collections.abc import Callable, Iterator
+from typing import Self, TypeVar, Unpack
 
 from . import aio
 from ._engine import EXIT_TIMEOUT, EngineHandle
@@ -27,9 +28,27 @@ from ._options import Arguments, read_options
 from ._runtime import submit
 from ._threads import Client
 
-__all__ = ["Server"]
+__all__ = ["Server", "wait_until"]
 
 _NO_ENVIRONMENT: Arguments = {"cacert": "", "cert": "", "key": "", "user": "", "password": "", "cluster_id": "", "learn_addresses": False}
+_T = TypeVar("_T")
+
+
+def wait_until(condition: Callable[[], _T | None], timeout: float = 10) -> _T:
+    """Calls the function until its result is true, and returns that. Fails the test after `timeout` seconds."""
+    deadline = time.monotonic() + timeout
+    while not (result := condition()):
+        if time.monotonic() > deadline:
+            raise AssertionError(f"the condition still returns {result!r} after {timeout} s")
+        time.sleep(0.02)
+    return result
+
+
+def _find_program(name: str) -> str | None:
+    # The wheel's server comes first, because it is of this release. pip's --target puts it below the packages, and all else above.
+    packages = pathlib.Path(__file__).parent.parent
+    of_wheel = [f"{packages}/bin", f"{packages}/../../../bin"] if any(packages.glob("conclave_server-*.dist-info")) else []
+    return shutil.which(name, path=os.pathsep.join([*of_wheel, *os.get_exec_path(), sysconfig.get_path("scripts")]))
 
 
 class Server:
@@ -47,7 +66,7 @@ class Server:
 
     def _start(self, flags: tuple[str, ...]) -> None:
         wanted = os.environ.get("CONCLAVE_BINARY") or "conclave"
-        binary = shutil.which(wanted) or shutil.which(wanted, path=sysconfig.get_path("scripts"))
+        binary = _find_program(wanted)
         if not binary:
             raise FileNotFoundError(f"there is no program {wanted!r}: install the wheel conclave_server of this release, "
                                     "or set CONCLAVE_BINARY or CONCLAVE_TEST_ENDPOINTS")
@@ -105,6 +124,8 @@ class Server:
             for name in (*_NO_ENVIRONMENT, "password_file"):
                 os.environ.pop(f"CONCLAVE_{name.upper()}", None)
             os.environ.update(CONCLAVE_ENDPOINTS=self.endpoint, CONCLAVE_LEARN_ADDRESSES="off")
+            if program := _find_program("conclave"):
+                os.environ["PATH"] = os.pathsep.join([*os.get_exec_path(), os.path.dirname(program)])
             try:
                 yield self
             finally:
