@@ -208,6 +208,17 @@ TEST_F(FailingConsumersTest, DeadLettersCountAsFailures) {
   EXPECT_EQ(worker_of("fresh") + worker_of("second"), "w1w2") << "apart from a probe, the others' room is used first";
 }
 
+TEST_F(FailingConsumersTest, ADeadLetterThatAUserPutsTurnsNoSuccessIntoAFailure) {
+  begin();
+  for (const std::string task : {"a", "b", "c"}) {
+    put("q/" + task);
+    ASSERT_EQ(task_of(1), task);
+    put("q.dead/" + task);
+    (void)done(1, task, token_of(task));
+  }
+  EXPECT_EQ(set_aside(), "");
+}
+
 TEST_F(FailingConsumersTest, TheOrderOfAKeyHoldsWhileItsRetryWaits) {
   begin("10", R"(,"running_per_key_max":1)");
   for (int i = 0; i < 5; ++i) put(fmt::format("q/k{}:first", i));

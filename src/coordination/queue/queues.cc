@@ -49,13 +49,17 @@ void Queues::on_event(Instant now, const keyspace::Version& event, bool expired)
   if (!held_runs_.empty() && event.is_tombstone()) {
     if (const ByteView prefix = run_prefix_in(name->item); !prefix.empty()) release_runs(prefix);
   }
-  if (!is_owner && !event.is_tombstone() && name->pool.ends_with(kDeadSide)) note_dead_letter(*name);
+  if (!is_owner && !event.is_tombstone() && name->pool.ends_with(kDeadSide))
+    note_dead_letter(*name, Revision(event.mod));
   const auto found = queues_.find(name->pool);
   if (found == queues_.end() || !is_item_name(name->item)) return;
   PendingChange changed{.queue = found->first, .task = std::string(name->item), .created = {}};
   const keyspace::Version* const before = event.previous;
   if (!is_owner) {
     changed.created = Revision(event.is_tombstone() && before != nullptr ? before->create : event.create);
+    RunningTasks& running = found->second.running;
+    if (const auto ended = event.is_tombstone() ? running.find(changed.task) : running.end(); ended != running.end())
+      ended->second.deleted_at = Revision(event.mod);
   } else if (!event.is_tombstone()) {
     found->second.starts.record_start(now);
   } else if (expired && before != nullptr && !consumers_.is_excused(now, LeaseId(before->lease()))) {
@@ -70,12 +74,14 @@ void Queues::on_event(Instant now, const keyspace::Version& event, bool expired)
   queue_change(std::move(changed));
 }
 
-// A task that has died is gone from its queue, like one that is done.
-void Queues::note_dead_letter(const PoolItemName& name) {
+// A task that has died is gone from its queue, like one that is done. Users may put dead letters too, so only one that
+// is put together with the deletion shows a failure.
+void Queues::note_dead_letter(const PoolItemName& name, Revision revision) {
   const auto origin = queues_.find(name.pool.substr(0, name.pool.size() - kDeadSide.size()));
   if (origin == queues_.end()) return;
   const auto running = origin->second.running.find(std::string(name.item));
-  if (running != origin->second.running.end()) running->second.is_buried = true;
+  if (running != origin->second.running.end() && running->second.deleted_at == revision)
+    running->second.is_buried = true;
 }
 
 // Completing a task deletes two keys. Merging consecutive changes avoids reading the task twice.

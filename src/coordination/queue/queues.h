@@ -130,7 +130,8 @@ class Queues {
     uint32_t attempts = 0;  // the failed ones before this
     LogIndex seen_at;       // a record of the task that is newer tells how this attempt ended
     std::string worker;
-    bool is_buried = false;  // its dead letter has been put
+    Revision deleted_at;     // of the task's key, if that is gone
+    bool is_buried = false;  // its dead letter was put at that revision
   };
   using RunningTasks = std::unordered_map<std::string, RunningTask>;
   struct Queue {
@@ -179,7 +180,7 @@ class Queues {
   void refresh_task(const keyspace::View& view, const PendingChange& changed);
   void refresh_owner(const keyspace::View& view, QueueMap::value_type& entry, const std::string& name,
                      const std::optional<keyspace::KeyValue>& task, const std::optional<keyspace::KeyValue>& owner);
-  void note_dead_letter(const PoolItemName& name);
+  void note_dead_letter(const PoolItemName& name, Revision revision);
   // Counts the attempt for or against its consumer. `task` is the task as it is now.
   void count_outcome(const keyspace::View& view, QueueMap::value_type& entry, const RunningTasks::value_type& ended,
                      const std::optional<keyspace::KeyValue>& task);
