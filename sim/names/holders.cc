@@ -72,6 +72,7 @@ class NativeHolder final : public NameHolder, private SessionLink::Client {
   }
 
   void ask() {
+    ++context_.result.operations_attempted;
     lease = core_->id();
     const size_t node = link_->node();
     must_be_free_ = is_alone_ && context_.cluster.service(node) != nullptr &&
@@ -93,6 +94,7 @@ class NativeHolder final : public NameHolder, private SessionLink::Client {
   }
 
   void give_back() {
+    ++context_.result.operations_attempted;
     const int64_t held = std::exchange(token, 0);
     if (role.kind == HolderRole::Kind::kElection) {
       operation_ = core_->resign(now(), claim_name_, held);
@@ -115,6 +117,7 @@ class NativeHolder final : public NameHolder, private SessionLink::Client {
   void on_ended(const client::OperationEnded& ended) {
     if (ended.operation != operation_) return;
     operation_ = 0;
+    if (ended.outcome == client::Outcome::kDone) ++context_.result.operations_acknowledged;
     if (ended.reason == reason::kWouldBlock && must_be_free_)
       context_.cluster.check().report_violation(fmt::format("a try of the free lock {} was refused", role.name));
     const bool has_put = role.kind == HolderRole::Kind::kProducer && ended.outcome == client::Outcome::kDone;
@@ -197,6 +200,7 @@ class EtcdHolder final : public NameHolder {
   }
 
   void lock(const NodeResponse& /*granted*/) {
+    ++context_.result.operations_attempted;
     v3lockpb::LockRequest request;
     request.set_name(role.name);
     request.set_lease(lease);
@@ -213,6 +217,7 @@ class EtcdHolder final : public NameHolder {
   void on_token(const NodeResponse& answer) {
     const auto range = parse_answer<etcdserverpb::RangeResponse>(answer.message);
     if (range.kvs().empty()) return;
+    ++context_.result.operations_acknowledged;
     token = range.kvs(0).create_revision();
     job_ends_at_ = now() + draw_job_time(random_);
     last_answered_at = now();
