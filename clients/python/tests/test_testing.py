@@ -3,6 +3,8 @@ import asyncio
 import os
 import subprocess
 import sys
+import threading
+import time
 import tomllib
 import unittest
 
@@ -19,6 +21,13 @@ def environment(request, monkeypatch, tmp_path):
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     for variable in "USER", "CACERT", "CLUSTER_ID", "JOIN":
         monkeypatch.setenv(f"CONCLAVE_{variable}", "of production")
+
+
+def run_pytest(folder, source):
+    plugin = tomllib.loads((ROOT / "clients/python/pyproject.toml").read_text())["project"]["entry-points"]["pytest11"]["conclave"]
+    (folder / "test_application.py").write_text(source)
+    subprocess.run([sys.executable, "-m", "pytest", "-p", plugin], cwd=folder, check=True, timeout=LIMIT,
+                   env={**os.environ, "PYTHONPATH": str(ROOT / "clients/python/src")})
 
 
 def test_it_serves_until_it_is_stopped(tmp_path):
@@ -70,10 +79,72 @@ def test_the_fixtures_as_the_manual_uses_them(tmp_path, monkeypatch):
     # The module reads its settings on import, so they must be well formed.
     for variable, value in {"CACERT": "", "CLUSTER_ID": "1", "PASSWORD": "of production"}.items():
         monkeypatch.setenv(f"CONCLAVE_{variable}", value)
-    plugin = tomllib.loads((ROOT / "clients/python/pyproject.toml").read_text())["project"]["entry-points"]["pytest11"]["conclave"]
-    (tmp_path / "test_backup.py").write_text(python_blocks("docs/clients/python.md")[-1])
-    subprocess.run([sys.executable, "-m", "pytest", "-p", plugin], cwd=tmp_path, check=True, timeout=LIMIT,
-                   env={**os.environ, "PYTHONPATH": str(ROOT / "clients/python/src")})
+    run_pytest(tmp_path, python_blocks("docs/clients/python.md")[-1])
+
+
+def test_the_environment_comes_before_other_fixtures(tmp_path):
+    run_pytest(tmp_path, """
+import os, pytest
+
+@pytest.fixture(autouse=True)
+def seen():
+    return os.environ.get("CONCLAVE_ENDPOINTS")
+
+def test_first(monkeypatch, seen, conclave_environment):
+    assert seen == conclave_environment.endpoint
+    monkeypatch.setenv("CONCLAVE_ENDPOINTS", "patched")
+    os.environ["SET_ON_IMPORT"] = "stays"
+
+def test_next(seen):
+    assert (seen, os.environ["SET_ON_IMPORT"]) == (None, "stays")
+""")
+
+
+def test_a_service_that_runs_outside_the_environment_is_an_error():
+    with Server() as real, Server() as server:
+        service = conclave.Service(real.endpoint, user="", cacert="", cluster_id="")
+        service.work("mail")(print)
+        with service, pytest.raises(RuntimeError, match="already running"), server.as_environment():
+            pass
+        with server.as_environment(), service:
+            assert service.is_healthy
+
+
+def test_a_service_that_is_left_running_ends_inside_the_environment(monkeypatch):
+    monkeypatch.setattr("conclave.testing.EXIT_TIMEOUT", 0)
+    service = conclave.Service(user="", cacert="", cluster_id="")
+    seen = []
+
+    @service.work("mail")
+    def send(task):
+        seen.append("began")
+        time.sleep(0.5)
+        seen.append(os.environ.get("CONCLAVE_ENDPOINTS"))
+
+    with Server() as server, server.as_environment():
+        service.start()
+        service.client.enqueue("mail", "")
+        wait_until(lambda: seen)
+    assert seen == ["began", server.endpoint]
+
+
+def test_work_that_outlasts_the_environment_is_an_error(monkeypatch):
+    monkeypatch.setattr("conclave.testing.EXIT_TIMEOUT", 0)
+    service = conclave.Service(grace=0.2, user="", cacert="", cluster_id="")
+    began, may_end = threading.Event(), threading.Event()
+
+    @service.work("mail")
+    def send(task):
+        began.set()
+        may_end.wait(LIMIT)
+
+    with Server() as server:
+        with pytest.raises(RuntimeError, match="the queue 'mail' outlasts the test"), server.as_environment():
+            service.start()
+            service.client.enqueue("mail", "")
+            assert began.wait(LIMIT)
+        may_end.set()
+        assert os.environ["CONCLAVE_USER"] == "of production"
 
 
 def test_the_applications_clients_are_pointed_at_it():
@@ -134,22 +205,27 @@ def test_a_keeper_that_is_terminated_leaves_nothing(tmp_path):
         eventually(lambda: os.listdir(tmp_path) == [])
 
 
-def test_a_schedule_can_run_as_soon_as_its_service_has_started(monkeypatch):
-    declare = conclave._service.declare_schedule
+@pytest.mark.parametrize("slow", ["declare_schedule", "declare_queue", "declare_pool"])
+def test_all_is_declared_as_soon_as_a_service_has_started(monkeypatch, slow):
+    declare = getattr(conclave._service, slow)
 
     async def declare_slowly(*arguments, **options):
         await asyncio.sleep(0.3)
         await declare(*arguments, **options)
 
-    monkeypatch.setattr("conclave._service.declare_schedule", declare_slowly)
+    monkeypatch.setattr(conclave._service, slow, declare_slowly)
     service = conclave.aio.Service(user="", cacert="", cluster_id="")
 
     @service.cron("report", "30 2 * * *")
+    @service.work("mail")
+    @service.serve("carts")
     async def report(task):
         pass
 
     async def run():
         async with service:
+            await service.client.describe_queue("mail")
+            await service.client.describe_pool("carts")
             return await service.client.run_schedule("report")
 
     for _ in range(2):
@@ -161,3 +237,13 @@ def test_a_wait_returns_its_result_or_fails():
     assert wait_until(["done", None, None].pop) == "done"
     with pytest.raises(AssertionError, match="still returns None"):
         wait_until(lambda: None, timeout=0.05)
+
+
+def test_a_wait_in_an_async_test_says_what_to_write():
+    async def wait():
+        with pytest.raises(TypeError, match=r"asyncio\.to_thread"):
+            wait_until(lambda: asyncio.sleep(0))
+        with pytest.raises(AssertionError, match="blocked the event loop"):
+            wait_until(lambda: None, timeout=0.05)
+
+    asyncio.run(wait())

@@ -3,7 +3,7 @@ from collections.abc import Awaitable, Callable
 
 from . import _reasons
 from ._administration import QueueSettings, _set, create_pool, create_queue, describe_pool
-from ._engine import Engine, Retries
+from ._engine import Engine, EngineHandle, Retries
 from ._errors import Error, Rejected
 from ._log import log
 from ._wire import Message
@@ -25,8 +25,10 @@ async def _declare(engine: Engine, what: str, attempt: Callable[[], Awaitable[ob
 
 
 async def declare_queue(engine: Engine, queue: str, settings: QueueSettings) -> None:
-    # Without settings, its worker declares it.
-    if settings and (objection := await _declare(engine, f"the queue {queue!r}", lambda: create_queue(engine, queue, **settings))):
+    # Without settings, its worker declares it. That would be too late for a test's next line.
+    if not settings and not EngineHandle.redirect:
+        return
+    if objection := await _declare(engine, f"the queue {queue!r}", lambda: create_queue(engine, queue, **settings)):
         log.warning("Conclave: the service uses the queue %r as it is: %s", queue, objection)
 
 

@@ -25,3 +25,10 @@ def conclave_environment(conclave_server: Server) -> Iterator[Server]:
     """Points the application's own clients and services at `conclave_server`, even those that were made on import."""
     with conclave_server.as_environment():
         yield conclave_server
+
+
+@pytest.fixture(autouse=True)
+def _conclave_environment_first(request: pytest.FixtureRequest) -> None:
+    """A fixture that came before `conclave_environment` would start its service, or write its data, on the real cluster."""
+    if "conclave_environment" in request.fixturenames:
+        request.getfixturevalue("conclave_environment")

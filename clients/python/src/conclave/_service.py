@@ -8,7 +8,8 @@ import functools
 import inspect
 import os
 import threading
-from collections.abc import Awaitable, Callable, Iterator
+import weakref
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from typing import Any, TypeVar, Unpack
 
 from . import _limits, _threads, aio
@@ -33,11 +34,16 @@ GRACE = 25.0
 # A leader that has failed campaigns again after this many seconds. The pause doubles while it keeps failing.
 LEADER_PAUSE_MIN = 1.0
 LEADER_PAUSE_MAX = 10.0
-# In a test, a start waits this long for the schedules. It must not fail, because the test may have stopped the server on purpose.
+# In a test, a start waits this long for the declarations. It must not fail, because the test may have stopped the server on purpose.
 TEST_START_TIMEOUT = 5.0
 
 # The service whose function is running.
 current_service: contextvars.ContextVar[object] = contextvars.ContextVar("conclave.service", default=None)
+_started: weakref.WeakSet["BaseService"] = weakref.WeakSet()
+
+
+def running_services() -> list["BaseService"]:
+    return [service for service in list(_started) if service._is_running]
 
 
 class LeaderFailed(BaseException):
@@ -78,7 +84,8 @@ class BaseService(abc.ABC):
         self._parts: dict[str, Part] = {}
         # The part to which each running call of a function belongs.
         self._working: dict[object, str] = {}
-        self._schedules_declared: dict[str, threading.Event] = {}
+        # For each queue, pool and schedule, whether the present run has tried to declare it.
+        self._declared: dict[str, threading.Event] = {}
         self._last_run: Run | None = None
 
     @abc.abstractmethod
@@ -103,22 +110,25 @@ class BaseService(abc.ABC):
              **settings: Unpack[QueueSettings]) -> Callable[[F], F]:
         """Decorates the function for a queue's tasks. The options are those of Client.work() and Client.create_queue()."""
         _wire_settings(settings)
+        what = f"the queue {checked_name(queue)!r}"
 
         async def part(function: Function, run: Run) -> None:
-            if await run.unless_stopped(declare_queue(run.declarer._engine.get(), queue, settings)):
+            if await self._declare(run, what, declare_queue(run.declarer._engine.get(), queue, settings)):
                 await run.call(lambda: run.workers.work(queue, function, at_once=at_once, name=name, ride_out=ride_out, run_max=run_max))
 
-        return self._decorator(f"the queue {checked_name(queue)!r}", part)
+        return self._decorator(what, part)
 
     def serve(self, pool: str, *, shards: int = 0, delay: float = 0, rejoin: float = 0, capacity: int = 100, name: str | None = None,
               address: Value = b"", weight: int = 1, ride_out: bool = False) -> Callable[[F], F]:
         """Decorates the function for a pool's items. The options are those of Client.create_pool() and Client.serve()."""
+        what = f"the pool {checked_name(pool)!r}"
+
         async def part(function: Function, run: Run) -> None:
-            if await run.unless_stopped(declare_pool(run.declarer._engine.get(), pool, shards, delay, rejoin)):
+            if await self._declare(run, what, declare_pool(run.declarer._engine.get(), pool, shards, delay, rejoin)):
                 await run.call(lambda: run.workers.serve(pool, function, capacity=capacity, name=name, address=address, weight=weight,
                                                          ride_out=ride_out))
 
-        return self._decorator(f"the pool {checked_name(pool)!r}", part)
+        return self._decorator(what, part)
 
     def lead(self, election: str, *, value: Value = b"", priority: int = 0, ride_out: bool = False) -> Callable[[F], F]:
         """Decorates the function for each term. If it raises, the service logs that, resigns, pauses and campaigns again."""
@@ -146,6 +156,7 @@ class BaseService(abc.ABC):
                          "start_within_ms": start_within and checked_milliseconds("start_within", start_within, _limits.LATE_MAX)}
         named = {field: setting for field, setting in line.items() if setting is not None}
         register_worker = self.work(name, at_once=at_once, ride_out=ride_out, run_max=run_max, **settings)
+        what = f"the schedule {name!r}"
 
         async def part(run: Run) -> None:
             engine = run.declarer._engine.get()
@@ -155,14 +166,13 @@ class BaseService(abc.ABC):
                 await term.wait()
 
             # A bad line must end the first copy of its release, and not all of them once the old release is gone.
-            if await run.unless_stopped(declare_schedule(engine, name, named, may_change=False)):
-                self._schedules_declared[name].set()
+            if await self._declare(run, what, declare_schedule(engine, name, named, may_change=False)):
                 await run.unless_stopped(run.declarer.elect(f"{name}.declarer", declare))
 
         def register(function: F) -> F:
             register_worker(function)
-            self._parts[f"the schedule {name!r}"] = part
-            self._schedules_declared[name] = threading.Event()
+            self._parts[what] = part
+            self._declared[what] = threading.Event()
             return function
 
         return register
@@ -175,9 +185,18 @@ class BaseService(abc.ABC):
                 raise ValueError(f"the service already has a function for {what}")
             check_call(function, f"the function for {what}")
             self._parts[what] = functools.partial(part, self._wrap(function, what, is_leader))
+            if not is_leader:
+                self._declared[what] = threading.Event()
             return function
 
         return register
+
+    async def _declare(self, run: Run, what: str, declaration: Coroutine[Any, Any, object]) -> bool:
+        """Returns whether the service goes on."""
+        try:
+            return await run.unless_stopped(declaration)
+        finally:
+            self._declared[what].set()
 
     @contextlib.contextmanager
     def _at_work(self, what: str) -> Iterator[None]:
@@ -208,13 +227,14 @@ class BaseService(abc.ABC):
 
     def _start(self, run: Run) -> Reply[None]:
         self._last_run = run
-        for declared in self._schedules_declared.values():
+        _started.add(self)
+        for declared in self._declared.values():
             declared.clear()
         ended = submit(run.supervise(self._parts, self._working))
-        # Only a test redirects clients, and its next line may run a schedule.
+        # Only a test redirects clients, and its next line may use a queue, pool or schedule.
         if EngineHandle.redirect:
             deadline = now() + TEST_START_TIMEOUT
-            for declared in self._schedules_declared.values():
+            for declared in self._declared.values():
                 declared.wait(deadline - now())
         return ended
 

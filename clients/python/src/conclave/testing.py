@@ -9,8 +9,10 @@ ports of loopback, and keeps 36 MiB in the directory for temporary files. Under 
 
 Where the server cannot run, CONCLAVE_TEST_ENDPOINTS names one that is running, as in a container. That one is never cleared or stopped.
 """
+import asyncio
 import contextlib
 import dataclasses
+import inspect
 import os
 import pathlib
 import shutil
@@ -26,22 +28,52 @@ from . import aio
 from ._engine import EXIT_TIMEOUT, EngineHandle
 from ._options import Arguments, read_options
 from ._runtime import submit
+from ._service import running_services
 from ._threads import Client
 
 __all__ = ["Server", "wait_until"]
 
 _NO_ENVIRONMENT: Arguments = {"cacert": "", "cert": "", "key": "", "user": "", "password": "", "cluster_id": "", "learn_addresses": False}
+_ASYNC_ADVICE = "in an async test, write `await asyncio.to_thread(wait_until, lambda: conclave_client.get(...))`"
 _T = TypeVar("_T")
 
 
-def wait_until(condition: Callable[[], _T | None], timeout: float = 10) -> _T:
-    """Calls the function until its result is true, and returns that. Fails the test after `timeout` seconds."""
+def wait_until(condition: Callable[[], _T | None], timeout: float = 30) -> _T:
+    """Calls the function until its result is true, and returns that. Fails the test after `timeout` seconds.
+
+    The default outlasts a client's timeout and its session, so a test can wait for what an outage causes.
+    """
     deadline = time.monotonic() + timeout
     while not (result := condition()):
         if time.monotonic() > deadline:
-            raise AssertionError(f"the condition still returns {result!r} after {timeout} s")
+            advice = f", during which this call has blocked the event loop; {_ASYNC_ADVICE}" if asyncio._get_running_loop() else ""
+            raise AssertionError(f"the condition still returns {result!r} after {timeout} s{advice}")
         time.sleep(0.02)
+    if inspect.isawaitable(result):
+        if inspect.iscoroutine(result):
+            result.close()
+        raise TypeError(f"the condition returns an awaitable, which is always true; {_ASYNC_ADVICE}")
     return result
+
+
+def _set_variables(values: dict[str, str | None]) -> None:
+    for name, value in values.items():
+        if value is None:
+            os.environ.pop(name, None)
+        else:
+            os.environ[name] = value
+
+
+def _end_work(handles: list[EngineHandle]) -> None:
+    """Work that went on after a test would make its next call to the real cluster."""
+    services = running_services()
+    stops = [service._request_stop() for service in services]
+    for closed in [submit(handle.get().close_and_wait_for_work()) for handle in handles]:
+        closed.wait(EXIT_TIMEOUT)
+    for stopped in stops:
+        stopped.wait()
+    if late := sorted({what for service in services for what in service._working.copy().values()}):
+        raise RuntimeError(f"the work on {' and '.join(late)} outlasts the test, so its next call would go to your real cluster")
 
 
 def _find_program(name: str) -> str | None:
@@ -112,6 +144,9 @@ class Server:
 
         That includes a client that a module made earlier, with any endpoints. What it has begun in the block is closed at the end.
         """
+        if running_services():
+            raise RuntimeError("a service is already running, and works for your real cluster. Start it inside as_environment(), "
+                               "or in a fixture with the scope of one test")
         options = read_options(self.endpoint, _NO_ENVIRONMENT)
         stand_ins: dict[EngineHandle, EngineHandle] = {}
 
@@ -120,18 +155,17 @@ class Server:
             stand_in.is_pinned = True
             return stand_ins.setdefault(handle, stand_in)
 
-        with unittest.mock.patch.dict(os.environ), unittest.mock.patch.object(EngineHandle, "redirect", redirect):
-            for name in (*_NO_ENVIRONMENT, "password_file"):
-                os.environ.pop(f"CONCLAVE_{name.upper()}", None)
-            os.environ.update(CONCLAVE_ENDPOINTS=self.endpoint, CONCLAVE_LEARN_ADDRESSES="off")
-            if program := _find_program("conclave"):
-                os.environ["PATH"] = os.pathsep.join([*os.get_exec_path(), os.path.dirname(program)])
-            try:
-                yield self
-            finally:
-                # Work that went on would make its next call to the real cluster.
-                for closed in [submit(each.get().close_and_wait_for_work()) for each in list(stand_ins.values())]:
-                    closed.wait(EXIT_TIMEOUT)
+        variables: dict[str, str | None] = {f"CONCLAVE_{name.upper()}": None for name in (*_NO_ENVIRONMENT, "password_file")}
+        variables.update(CONCLAVE_ENDPOINTS=self.endpoint, CONCLAVE_LEARN_ADDRESSES="off")
+        if program := _find_program("conclave"):
+            variables["PATH"] = os.pathsep.join([*os.get_exec_path(), os.path.dirname(program)])
+        with contextlib.ExitStack() as stack:
+            # Other variables stay, because a module that the test imports sets them only once.
+            stack.callback(_set_variables, {name: os.environ.get(name) for name in variables})
+            _set_variables(variables)
+            stack.enter_context(unittest.mock.patch.object(EngineHandle, "redirect", redirect))
+            stack.callback(lambda: _end_work(list(stand_ins.values())))
+            yield self
 
     def stop(self) -> None:
         """Kills the server and deletes its files. A test may call it early, to see what its code does in an outage."""
