@@ -100,6 +100,24 @@ def test_next(seen):
 """)
 
 
+def test_a_fixture_of_a_wider_scope_cannot_start_a_service(tmp_path, capfd):
+    with pytest.raises(subprocess.CalledProcessError):
+        run_pytest(tmp_path, """
+import conclave, pytest
+
+@pytest.fixture(scope="module")
+def running():
+    service = conclave.Service("127.0.0.1:1", user="", cacert="", cluster_id="")
+    service.work("mail")(print)
+    with service:
+        yield
+
+def test_it(running, conclave_environment):
+    pass
+""")
+    assert "RuntimeError: the service would work for your real cluster" in capfd.readouterr().out
+
+
 def test_a_service_that_runs_outside_the_environment_is_an_error():
     with Server() as real, Server() as server:
         service = conclave.Service(real.endpoint, user="", cacert="", cluster_id="")

@@ -1,7 +1,9 @@
 """The operators' calls for pools and queues. They run on the IO thread, and both interfaces have them as methods of Client."""
+import functools
+import inspect
 import json
 import numbers
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, TypedDict, Unpack, cast
 
@@ -16,6 +18,14 @@ SHARDS_PER_TRANSACTION = 100
 PAGE_SIZE = 1000
 
 TaskState = Literal["WAITING", "RUNNING", "LATER", "DEAD", "DONE"]
+
+
+def describe_as_method(method: Callable[..., object], call: Callable[..., object]) -> None:
+    """Makes help() show the call's text and arguments, with `self` in place of the engine."""
+    functools.update_wrapper(method, call)
+    signature = inspect.signature(call)
+    first, *others = signature.parameters.values()
+    method.__dict__["__signature__"] = signature.replace(parameters=[first.replace(name="self", annotation=first.empty), *others])
 
 
 async def _call(engine: Engine, path: str, request: Message, *, is_read: bool = True, is_idempotent: bool = False,

@@ -3,6 +3,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from ._service import BaseService
 from ._threads import Client
 from .testing import Server
 
@@ -32,3 +33,11 @@ def _conclave_environment_first(request: pytest.FixtureRequest) -> None:
     """A fixture that came before `conclave_environment` would start its service, or write its data, on the real cluster."""
     if "conclave_environment" in request.fixturenames:
         request.getfixturevalue("conclave_environment")
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_setup(item: pytest.Item) -> Iterator[None]:
+    """Fixtures of a wider scope come earlier still, so they must start no service."""
+    BaseService._expects_redirect = "conclave_environment" in getattr(item, "fixturenames", ())
+    yield
+    BaseService._expects_redirect = False

@@ -4,7 +4,6 @@ A signal handler can raise an exception at any step, also in a `finally` clause 
 given up is given up again by an outer clause, and one exception cannot cut both short.
 """
 import contextlib
-import functools
 import inspect
 import math
 import os
@@ -123,7 +122,7 @@ def _as_method(call: Callable[Concatenate[Engine, P], Coroutine[Any, Any, T]]) -
     def method(client: "Client", /, *arguments: P.args, **options: P.kwargs) -> T:
         return _run(call(client._engine.get(), *arguments, **options))
 
-    functools.update_wrapper(method, call)
+    _administration.describe_as_method(method, call)
     return method
 
 
@@ -358,7 +357,11 @@ class Client:
 
 
 def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client:
-    """Returns a client, which connects on first use. The endpoints default to CONCLAVE_ENDPOINTS, or else 127.0.0.1:2379."""
+    """Returns a client, which connects on first use. The endpoints default to CONCLAVE_ENDPOINTS, or else 127.0.0.1:2379.
+
+    Others get its locks `ttl` seconds after it was last heard of, and a call that waits for no other client gives up after `timeout`.
+    `cacert`, `cert`, `key`, `user`, `password`, `cluster_id` and `learn_addresses` default to CONCLAVE_CACERT and so on.
+    """
     return Client(endpoints, **options)
 
 

@@ -5,7 +5,6 @@ Sessions are renewed on the library's own thread, so a busy event loop loses not
 import asyncio
 import contextlib
 import contextvars
-import functools
 import inspect
 import math
 import os
@@ -134,7 +133,7 @@ def _as_method(call: Callable[Concatenate[Engine, P], Coroutine[Any, Any, T]],
     async def method(client: "Client", /, *arguments: P.args, **options: P.kwargs) -> T:
         return await _run(call(client._engine.get(), *arguments, **options))
 
-    functools.update_wrapper(method, call)
+    _administration.describe_as_method(method, call)
     return method
 
 

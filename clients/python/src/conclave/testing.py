@@ -145,8 +145,8 @@ class Server:
         That includes a client that a module made earlier, with any endpoints. What it has begun in the block is closed at the end.
         """
         if running_services():
-            raise RuntimeError("a service is already running, and works for your real cluster. Start it inside as_environment(), "
-                               "or in a fixture with the scope of one test")
+            raise RuntimeError("a service is already running, and would stay with its cluster. Start it later, inside the "
+                               "test or in a fixture with the scope of one test")
         options = read_options(self.endpoint, _NO_ENVIRONMENT)
         stand_ins: dict[EngineHandle, EngineHandle] = {}
 
