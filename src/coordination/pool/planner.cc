@@ -508,11 +508,14 @@ void Planner::mark_item_free(Instant now, Entry& entry) {
     return;
   }
   if (heir != nullptr) item.next = heir;
-  history.owner_lost_at = Instant::min();
-  history.previous_owner.clear();
-  history.kept_for = {};
   history.withheld_until = Instant::min();
-  if (history.early_owner_losses == 0 && history.failed_on.empty()) histories_.erase(found);
+  // A timer that a stall has held up would begin the wait again, unless this server still knows its own time.
+  if (!history.is_loss_recorded) {
+    history.owner_lost_at = Instant::min();
+    history.previous_owner.clear();
+    history.kept_for = {};
+    if (history.early_owner_losses == 0 && history.failed_on.empty()) histories_.erase(found);
+  }
   enter_state(entry, ItemState::kFree);
 }
 

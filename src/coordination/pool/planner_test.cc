@@ -266,6 +266,21 @@ TEST(PlannerTest, TheWaitForARestartDoesNotBeginAtAnEarlierLoss) {
   }
 }
 
+TEST(PlannerTest, ATimerThatWasHeldUpDoesNotBeginADelayAgain) {
+  const Instant lost_at(100s);
+  Planner planner({.delay = 30s});
+  planner.finish_loading(Instant());
+  planner.set_item(lost_at, "a", Revision(2), std::nullopt, Planner::Cause::kExpired);
+  const auto why = [&planner] { return planner.summary("a").value_or(Planner::Summary()).why; };
+  ASSERT_EQ(why(), v1::DELAYED);
+  // The timer is committed after a stall, and written again when it starts.
+  for (const Instant now : {lost_at + 40s, lost_at + 41s}) {
+    planner.set_item(now, "a", Revision(2), std::nullopt, Planner::Cause::kOrdinaryChange,
+                     Planner::Loss{.at = now - 1s, .worker = "w"});
+    EXPECT_EQ(why(), v1::NO_WORKERS);
+  }
+}
+
 TEST(PlannerTest, APoolThatEndsHasItsItemsBack) {
   World world;
   world.make(3);
