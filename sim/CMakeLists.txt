@@ -221,6 +221,7 @@ simulated_range(move move "--seeds;1-4;--seconds;60" "${move_range}")
 simulation(move.twice move --seeds 1-2 --seconds 30 --twice)
 # Workers that are broken, flapping, or slow to stop.
 simulated_range(workers workers "--seeds;1-20" "${workers_range}")
+simulation(workers.probe_of_a_successor workers --seed 150)
 simulation(workers.twice workers --seeds 1-2 --twice)
 # tests/client replays what this suite writes.
 simulation(vectors.twice vectors --seeds 1-2 --seconds 10 --twice)

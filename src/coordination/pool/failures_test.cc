@@ -88,6 +88,18 @@ TEST_F(PoolFailuresTest, ABrokenWorkerCostsItsShareOnceAndThenOnlyProbes) {
   EXPECT_EQ(count("broken"), 10U);
 }
 
+TEST(WorkerFailuresTest, ASuccessorIsNotProbedAgainAtOnce) {
+  const std::string name = "flapping";
+  const Instant probed_at(200s);
+  WorkerFailures failures;
+  for (const int64_t lease : {1, 2, 3}) failures.on_crash(Instant(100s), {LeaseId(lease), name}, "item");
+  failures.set_worker(probed_at, {LeaseId(4), name}, true);
+  failures.on_probe(probed_at, LeaseId(4));
+  failures.remove_worker(probed_at + 3s, LeaseId(4));
+  failures.set_worker(probed_at + 3s, {LeaseId(5), name}, true);
+  EXPECT_EQ(failures.next_probe_at(LeaseId(5), 10), probed_at + 10s);
+}
+
 TEST_F(PoolFailuresTest, ARestartOrAnOperatorClearsAWorkerAtOnce) {
   begin_with(30, 2);
   add_broken("broken", 9);

@@ -51,6 +51,9 @@ void WorkerFailures::remove_worker(Instant now, LeaseId lease) {
   const auto found = workers_.find(lease);
   if (found == workers_.end()) return;
   Worker& worker = found->second;
+  // If its probe has killed it, a successor comes before the session expires, and must not get another probe at once.
+  if (const auto named = by_name_.find(worker.name); named != by_name_.end())
+    named->second.probed_at = std::max(named->second.probed_at, worker.streak.probed_at);
   set_worker(now, {lease, worker.name}, false);
   update(lease, worker, false, {});
   workers_.erase(found);
