@@ -98,7 +98,7 @@ void add_layers_suite() {
                                "pool_item_not_given_back", "queue_task_buried", "session_attached_after_large_entry",
                                "session_operation_again", "session_refused_before", "pool_worker_probed",
                                // This suite has no schedules. The schedules suite demands these marks.
-                               "schedule_fired", "schedule_reset", "schedule_waits_for_clocks",
+                               "schedule_fired", "schedule_reset", "schedule_run_dropped", "schedule_waits_for_clocks",
                                // This suite moves no namespace.
                                "move_holder_asked", "move_waiter_ended", "move_waits_for_pool_delay"};
   suite.default_last_seed = 60;

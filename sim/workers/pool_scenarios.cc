@@ -145,8 +145,10 @@ void stuck_worker_in_a_pool(Fleet& fleet) {
   const auto returned = std::ranges::find(pool.workers(), "drained", &v1::WorkerDescription::name);
   fleet.require(returned != pool.workers().end() && returned->is_drained(),
                 "the drained worker has not returned as such");
-  fleet.require(names_in(pool.late()) == std::set<std::string>{"stuck"}, "the stuck worker is not named, or not alone");
-  fleet.count("pools with a stuck worker");
+  // The outages may have cost it its session, and so its items.
+  const std::set<std::string> late = stuck.stopping() > 0 ? std::set<std::string>{"stuck"} : std::set<std::string>();
+  fleet.require(names_in(pool.late()) == late, "the stuck worker is not named, or not alone");
+  if (!late.empty()) fleet.count("pools with a stuck worker");
 }
 
 void poison_in_a_pool(Fleet& fleet) {
