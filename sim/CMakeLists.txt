@@ -158,6 +158,7 @@ simulation(node.starts.twice node-starts --seeds 1-2 --seconds 20 --twice)
 # Disks or links stay slow to the end.
 simulated_range(slow slow "--seeds;1-9" "${quorum_range}")
 simulation(slow.twice slow --seeds 1-3 --twice)
+simulation(slow.write_behind_a_campaigning_successor slow --seed 337)
 # Writes must continue with a full disk, during member removal and during shutdown.
 simulated_range(node.upkeep node-upkeep "--seeds;1-6" "--seeds;1-30")
 simulation(node.upkeep.catch_up node-upkeep --seed 1000161)

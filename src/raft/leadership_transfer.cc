@@ -101,6 +101,9 @@ void Raft::finish_transfer_if_caught_up() {
   // The target may become leader at any later time, so the clock lease is unsafe for the rest of this term.
   forfeit_clock_lease();
   timeout_now_sent_ = true;
+  // The campaign gets its own time, however long catching up took. An entry that is appended meanwhile would make the
+  // target lose an election that still deposes this leader.
+  transfer_deadline_ = context_.now + transfer_timeout();
   send(target->id, TimeoutNow{});
 }
 

@@ -185,5 +185,18 @@ TEST_F(SlowRaft, ALeaderWhoseDiskHangsAfterAStallOfAllStillHandsOver) {
   EXPECT_GT(cluster.leader(), 1U);
 }
 
+TEST_F(SlowRaft, ASuccessorThatWasSlowToCatchUpStillHasTimeToWin) {
+  move_third_away(milliseconds(400));
+  write(1);
+  cluster.step(1, Transfer{.to = NodeId(3)});
+  const Term term = cluster.raft(1).term();
+  for (int i = 0; i < 40; ++i) {
+    write(1);
+    run_for(milliseconds(100));
+  }
+  EXPECT_EQ(cluster.leader(), 3U);
+  EXPECT_EQ(cluster.raft(3).term(), term.next());
+}
+
 }  // namespace
 }  // namespace conclave::raft

@@ -21,7 +21,7 @@ namespace {
 using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
-// A leadership transfer takes one or two round trips, and Raft abandons it after one election timeout.
+// A leadership transfer takes one or two round trips, and Raft abandons it after two timeouts at most.
 constexpr int kTransferElectionTimeouts = 3;
 
 // Reports this server's local status, so it works without a leader.
