@@ -20,7 +20,8 @@ from harness import ROOT
 from harness.suite import OPTIONS
 from harness.wait import wait_until
 
-LAST_RELEASE = "d2c842d4"
+FIRST_CHART = "d2c842d4"
+LAST_RELEASE = "0d2668bf"
 # Every value that may change after the installation.
 EVERYTHING = {
     "image": {"repository": "registry.example/conclave", "tag": "next", "pullSecrets": ["registry"]},
@@ -51,7 +52,7 @@ class Files(unittest.TestCase):
             self.assertEqual(run(*command, f"--set=restore.file={right}").returncode, 0)
 
     def test_the_chart_needs_no_symbolic_link(self) -> None:
-        self.assertEqual([file for file in CHART.rglob("*") if file.is_symlink()], [])
+        self.assertEqual([file for file in pathlib.Path(CHART).rglob("*") if file.is_symlink()], [])
 
     def test_the_schema_names_a_bad_value(self) -> None:
         for name, value in ("servers", 4), ("replicas", 5), ("backups.every", "daily"), ("storage.size", "10"), ("tls.certmanager", "true"):
@@ -208,10 +209,10 @@ class Upgrades(OnControlPlane):
         self.wait_for_pods("conclave", 3)
         self.report(*SERVERS)
 
-    def install_last_release(self) -> None:
+    def install_release(self, commit: str) -> None:
         archive = self.directory / "old.tar"
-        if run("git", "-C", ROOT, "archive", "-o", archive, LAST_RELEASE, "deploy").returncode != 0:
-            self.skipTest(f"this checkout lacks the commit {LAST_RELEASE}")
+        if run("git", "-C", ROOT, "archive", "-o", archive, commit, "deploy").returncode != 0:
+            self.skipTest(f"this checkout lacks the commit {commit}")
         run("tar", "-xf", archive, "-C", self.directory).check_returncode()
         self.install(str(self.directory / "deploy/helm"))
 
@@ -260,8 +261,14 @@ class Upgrades(OnControlPlane):
         self.report("conclave-1", ready=False)
         self.assertFalse(self.passes_the_manuals_check())
 
+    def test_the_first_chart_upgrades_in_place(self) -> None:
+        self.upgrade_in_place(FIRST_CHART)
+
     def test_the_last_release_upgrades_in_place(self) -> None:
-        self.install_last_release()
+        self.upgrade_in_place(LAST_RELEASE)
+
+    def upgrade_in_place(self, commit: str) -> None:
+        self.install_release(commit)
         before = self.objects("statefulsets", "apps")["conclave"]
         self.upgrade("image.tag=old")
         after = self.objects("statefulsets", "apps")["conclave"]
@@ -270,7 +277,7 @@ class Upgrades(OnControlPlane):
         self.roll("old", "old", "old")
 
     def test_a_repair_stops_no_server_and_counts_once(self) -> None:
-        self.install_last_release()
+        self.install_release(FIRST_CHART)
         self.report("conclave-0", ready=False)
         self.assertIn("Delete those that are not ready", self.repair("image.tag=new"))
         self.expect_tags("old", "old", "old")
