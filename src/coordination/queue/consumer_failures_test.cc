@@ -162,6 +162,16 @@ TEST_F(FailingConsumersTest, PostponedTasksTakeTurnsWithYoungerOnes) {
   }
 }
 
+TEST_F(FailingConsumersTest, APostponedTaskThatIsPutAgainReturnsToItsPlace) {
+  begin();
+  put_many(3);
+  (void)postpone("t0", 0);
+  ASSERT_EQ(task_of(1), "t1");
+  put("q/t0");
+  (void)postpone("t1", 0);
+  EXPECT_EQ(task_of(1), "t0");
+}
+
 TEST_F(FailingConsumersTest, PostponedTasksKeepNoRetryFromAWorkerThatIsSetAside) {
   begin();
   put("q/parent");
