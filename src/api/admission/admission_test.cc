@@ -398,6 +398,19 @@ TEST_P(NoWayAround, AClaimFinishesOnce) {
   EXPECT_TRUE(refuses(record + puts("a/again", 1000)));
 }
 
+TEST_P(NoWayAround, ARetryWhileTheCompletionIsInFlightIsToldToTryAgain) {
+  const int64_t token = take("t");
+  press();
+  stall_disks(true);
+  const auto first = call("ann", kTxn, completion("t", token));
+  const auto retry = call("ann", kTxn, completion("t", token));
+  stall_disks(false);
+  cluster_.advance(1s);
+  EXPECT_TRUE(first->ok());
+  EXPECT_TRUE(is_refused(*retry));
+  EXPECT_NE(retry->outcome(), kNoSpace);
+}
+
 TEST_P(NoWayAround, ACompletionThatHadNoEffectMayBeRepeated) {
   const int64_t token = take("t");
   press();

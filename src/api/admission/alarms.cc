@@ -110,6 +110,7 @@ ErrorId Alarms::refusal_of(const keyspace::Keyspace& keyspace, const Classificat
     charge.growth.emplace_back(account_, keyspace::Usage{.stored_bytes = growth.bytes});
     return ErrorId::kNone;
   }
+  if (command.repeats_completion()) return ErrorId::kTooManyRequests;
   REACHED(quota_refused);
   quota_exceeded_ = quota_exceeded_ || !is_active(AlarmKind::kNoSpace);
   return ErrorId::kNoSpace;

@@ -34,6 +34,7 @@ void Classification::classify(const keyspace::Keyspace& keyspace, CommandKind ki
   quota_class_ = quota_class;
   purpose_ = reader_.read({.kind = kind}, canonical);
   completed_claim_ = 0;
+  repeats_completion_ = false;
   credits_.clear();
   adds_ = kind == CommandKind::kLeaseGrant || kind == CommandKind::kSessionOpen;
   first_ = closed_ = nullptr;
@@ -100,7 +101,9 @@ void Classification::confirm_completion(const CompletionsInFlight& in_flight) {
   const keyspace::Completion& completion = reader_.completion();
   const CompletionsInFlight::ClaimId claim =
       keyspace::hash_bytes(completion.claim, static_cast<uint64_t>(completion.token)) | 1U;
-  if (is_open_for(keyspace_->store(), completion) && !in_flight.contains(claim)) {
+  const bool is_open = is_open_for(keyspace_->store(), completion);
+  repeats_completion_ = is_open && in_flight.contains(claim);
+  if (is_open && !repeats_completion_) {
     completed_claim_ = claim;
   } else {
     purpose_ = keyspace::Purpose::kOther;

@@ -41,6 +41,9 @@ class Classification {
   [[nodiscard]] bool is_completion() const { return purpose_ == keyspace::Purpose::kCompletion; }
   // Zero unless it is a completion.
   [[nodiscard]] CompletionsInFlight::ClaimId completed_claim() const { return completed_claim_; }
+  // It would be a completion, but an earlier copy is in flight. That may still succeed, or fail and leave the reserve
+  // to a retry, so a full quota means only "try again".
+  [[nodiscard]] bool repeats_completion() const { return repeats_completion_; }
 
   // ---- How much it grows ----
   // It puts or grants something, whether or not it frees more, and it is not a release.
@@ -82,6 +85,7 @@ class Classification {
 
   keyspace::Purpose purpose_ = keyspace::Purpose::kOther;
   CompletionsInFlight::ClaimId completed_claim_ = 0;
+  bool repeats_completion_ = false;
   bool adds_ = false;
   const keyspace::Namespace* first_ = nullptr;
   std::vector<const keyspace::Namespace*> grown_;

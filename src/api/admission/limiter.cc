@@ -180,7 +180,9 @@ Charge charge_for(const keyspace::Keyspace& keyspace, const Accounts& accounts, 
     const Growth growth = growth_in(*space, accounts, command);
     if (growth.bytes <= 0) continue;
     const ErrorId error = grow(*space, {.stored_bytes = growth.bytes}, growth.adds_user_data);
-    if (error != ErrorId::kNone) return refused(*space, error);
+    if (error == ErrorId::kNone) continue;
+    if (!command.repeats_completion()) return refused(*space, error);
+    return {.account = charge.account, .kind = WriteKind::kRefused, .refusal = ErrorId::kTooManyRequests};
   }
   charge.kept_keys = command.kept_keys();
   charge.kept_value_bytes = kept_value_bytes_of(charge, keyspace.store());
