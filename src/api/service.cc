@@ -156,12 +156,12 @@ void Service::before_state_replaced() {
   claim_history_.before_state_replaced();
   timeline_.before_state_replaced();
   claims_.before_state_replaced();
-  sessions_.before_state_replaced();
 }
 
 void Service::on_state_loaded() {
   context_.on_state_loaded();
   timeline_.on_state_loaded();
+  sessions_.on_state_loaded();
 }
 
 void Service::on_role_changed(const raft::Status& status) {

@@ -32,10 +32,6 @@ SessionsHost::~SessionsHost() {
 template <class Step>
 void SessionsHost::call_into_sessions(Step step) {
   ++call_depth_;
-  if (std::exchange(was_state_replaced_, false)) {
-    REACHED(sessions_state_replaced);
-    coordinator_.before_state_replaced(context_.now());
-  }
   step(context_.now());
   --call_depth_;
   if (call_depth_ == 0) streams_.deliver();
@@ -99,6 +95,11 @@ void SessionsHost::on_entry_applied() {
   });
 }
 
+// This cannot wait for the end of the turn, because the reads that waited for the snapshot use the indexes at once.
+void SessionsHost::on_state_loaded() {
+  call_into_sessions([this](Instant now) { coordinator_.before_state_replaced(now); });
+}
+
 // The server acts as the leader only after applying its term's first entry, when it has seen all earlier decisions.
 void SessionsHost::update_leader_term() {
   detect_outage(context_.now());
@@ -119,7 +120,6 @@ void SessionsHost::detect_outage(Instant now) {
 
 void SessionsHost::turn_end(Instant now) {
   update_leader_term();
-  if (was_state_replaced_) call_into_sessions([](Instant) {});
   node::Replica& replica = context_.mutable_replica();
   replica.wall_clocks().set_reading(context_.now(), wall_milliseconds(), coordinator_.has_schedules());
   coordinator_.set_lagging(now, replica.is_lagging(now) || replica.is_removed());

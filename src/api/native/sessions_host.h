@@ -46,11 +46,11 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   // ---- Called by Service ----
   void on_entry_applied();  // called for each applied entry, after on_applied() if the entry is one of ours
   void on_access_changed() { coordinator_.on_access_changed(); }
-  void before_state_replaced() { was_state_replaced_ = true; }
+  void on_state_loaded();
   void on_role_changed() override { update_leader_term(); }
   void turn_end(Instant now);
   [[nodiscard]] Instant next_deadline() const { return coordinator_.next_deadline(); }
-  [[nodiscard]] bool has_work() const { return was_state_replaced_ || coordinator_.has_work(); }
+  [[nodiscard]] bool has_work() const { return coordinator_.has_work(); }
 
   // ---- Results from the replica ----
   void on_applied(node::RequestId request_id, const keyspace::Reply& reply) override;
@@ -93,9 +93,7 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   [[nodiscard]] const coordination::Coordinator& coordinator() const { return coordinator_; }
 
   // ---- For tests ----
-  [[nodiscard]] std::optional<std::string> find_disagreement() const {
-    return was_state_replaced_ ? std::nullopt : coordinator_.find_disagreement();
-  }
+  [[nodiscard]] std::optional<std::string> find_disagreement() const { return coordinator_.find_disagreement(); }
 
  private:
   struct PendingRequest {
@@ -122,8 +120,7 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   coordination::BackendRequestId applied_request_ = 0;  // the write that proposed the entry being applied, or zero
   SessionStreams streams_;
   StreamId last_stream_id_ = 0;
-  uint32_t call_depth_ = 0;          // the nesting depth of calls into coordinator_
-  bool was_state_replaced_ = false;  // a snapshot replaced the keyspace, and coordinator_ has not been notified yet
+  uint32_t call_depth_ = 0;  // the nesting depth of calls into coordinator_
   Term applied_term_;
   Instant last_turn_at_{};
   Term leader_term_;
