@@ -53,6 +53,10 @@ Result<std::unique_ptr<env::File>> open_to_write(env::Disk& disk, std::string_vi
   return disk.open(path_of(name), {.mode = env::OpenMode::kCreate});
 }
 
+bool may_have_ended_in(const Gap& gap, StreamId stream, const Record& grant) {
+  return (gap.stream == kAllStreams || gap.stream == stream) && gap.through.index > grant.begin.index;
+}
+
 // Returns false if the bytes are not a sequence of records.
 template <class Visit>
 bool for_each_record(ByteView records, Visit visit, Fields wanted = Fields::kAll) {
@@ -235,6 +239,7 @@ void Store::update_open_grants(const Batch& batch, std::map<StreamId, std::strin
     });
   }
   if (batch.lists_all_open) end_unlisted_grants(batch, listed, out);
+  has_list_of_open_ = has_list_of_open_ || batch.lists_all_open;
   if (!has_room_ || !std::exchange(has_unsaved_grants_, false)) return;
   // Open grants whose segment was dropped are written again. They get at most a quarter of the limit, or they would
   // keep pushing each other out.
@@ -256,7 +261,7 @@ void Store::end_unlisted_grants(const Batch& batch, const std::set<uint64_t>& li
     // It ended in one of the gaps since its start.
     Mark held = manifest_.last;
     for (const Gap& gap : gaps) {
-      if ((gap.stream == kAllStreams || gap.stream == grant.stream) && gap.through.index > record.begin.index) {
+      if (may_have_ended_in(gap, grant.stream, record)) {
         held = {std::min(held.index, gap.after.index), std::min(held.ms, gap.after.ms)};
       }
     }
@@ -447,8 +452,15 @@ Answer Store::query(Query query) {
   if (query.as_of == 0) query.as_of = manifest_.last.index;
   Answer answer{.gaps = gaps_for(query), .as_of = query.as_of, .began_ms = manifest_.began_ms};
   Page page(query);
+  // Until the log has been replayed, nothing shows that a grant has outlasted a gap.
+  const std::vector<Gap> doubts = has_list_of_open_ ? std::vector<Gap>() : known_gaps();
   for (const auto& [id, grant] : open_) {
-    if (query.may_read(grant.stream)) page.offer(decoded(grant.record));
+    if (!query.may_read(grant.stream)) continue;
+    const Record record = decoded(grant.record);
+    const auto hides_end = [&record, stream = grant.stream](const Gap& gap) {
+      return may_have_ended_in(gap, stream, record);
+    };
+    if (std::ranges::none_of(doubts, hides_end)) page.offer(record);
   }
 
   using Source = std::pair<const SegmentInfo*, const Chunk*>;

@@ -98,6 +98,7 @@ class Store {
   std::map<StreamId, Appending> appending_;
   // The grants that last, by id. A query takes them from here, and only the ended records from the files.
   std::unordered_map<uint64_t, OpenGrant> open_;
+  bool has_list_of_open_ = false;  // the recorder has said, since the start, which of them really last
   bool has_unsaved_grants_ = false;
   bool is_loaded_ = false;
   std::set<uint64_t> unread_segments_;  // absent or unreadable so far; they stay in the manifest

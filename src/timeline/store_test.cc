@@ -154,6 +154,24 @@ TEST_F(StoreTest, AGrantThatEndedInAGapSaysSo) {
   EXPECT_EQ(ask(at(60)), Lines{});
 }
 
+TEST_F(StoreTest, AGrantWhoseEndIsLostIsNotShownAsOpenWhileTheLogIsReplayed) {
+  const Record lost = begin_long("lost");
+  const Record lasting = begin_long("lasting");
+  write();
+  disk_.fails = true;
+  end(lost);
+  write();
+  disk_.fails = false;
+  write(true);
+  reopen();
+  store_->write({}, {.generation = 5});
+  EXPECT_EQ(ask(), Lines{"gap 2-3 disk"});
+  batch_.lists_all_open = true;
+  encode(lasting, batch_.opened[kLocks]);
+  write();
+  EXPECT_EQ(ask(), (Lines{"lost 1-3 unknown", "lasting 2-0 ", "gap 2-3 disk"}));
+}
+
 TEST_F(StoreTest, AFloodPushesOutOnlyItsOwnLike) {
   limits_.bytes_max = 256 << 10;
   reopen();
