@@ -392,6 +392,23 @@ TEST_F(DissertationTest, S64_AReadNeedsARoundBegunAfterItArrived) {
   EXPECT_EQ(cluster.server(1).reads.size(), 1U);
 }
 
+TEST_F(DissertationTest, S64_HeartbeatsConfirmNoReadBeforeTheLeaderCommittedInItsTerm) {
+  cluster.set_filter([](const Message& message) {
+    const auto* append = std::get_if<AppendRequest>(&message.body);
+    return append != nullptr && !append->entries.empty();
+  });
+  cluster.step(1, Transfer{.to = NodeId(2)});
+  cluster.deliver_all();
+  ASSERT_EQ(role(2), Role::kLeader);
+  cluster.read(2, 1);
+  cluster.advance(milliseconds(500));
+  EXPECT_TRUE(cluster.server(2).reads.empty());
+  cluster.set_filter(nullptr);
+  cluster.advance(milliseconds(500));
+  ASSERT_EQ(cluster.server(2).reads.size(), 1U);
+  EXPECT_EQ(cluster.server(2).reads[0].index, last(2).index);
+}
+
 TEST_F(DissertationTest, S64_ReadsThatArriveDuringARoundShareTheNext) {
   cluster.read(1, 1);
   const size_t messages = cluster.in_flight().size();
