@@ -116,7 +116,8 @@ TEST_F(SessionsTest, AnotherStateTakesThePlace) {
   ASSERT_EQ(other.open(), "OK");
   const auto waiting = other.acquire({"a"});
   cluster_.service().before_state_replaced();
-  EXPECT_TRUE(cluster_.service().has_work()) << "its streams are to be told in a turn that comes at once";
+  cluster_.service().on_state_loaded();
+  EXPECT_TRUE(waiting->ended()) << "before the turn ends, and so before any read of the new state";
   EXPECT_EQ(stream.answer().ended().reason(), v1::SessionEnded::MOVED);
   EXPECT_EQ(code_and_reason(*waiting), "14 UNKNOWN_OUTCOME");
   EXPECT_TRUE(exists("a/3")) << "asked again under its sequence it finds its claim";
