@@ -53,6 +53,7 @@ struct Overview {
   std::vector<ServerStatus> servers;
   size_t voters = 0;  // zero if no server listed the members
   size_t reachable_voters = 0;
+  std::optional<Failure> access_failure;  // set if a server has refused the user
   [[nodiscard]] size_t quorum() const { return voters / 2 + 1; }
   [[nodiscard]] bool has_leader() const {
     return std::ranges::any_of(servers, [](const ServerStatus& server) { return server.is_leader(); });
@@ -70,6 +71,8 @@ Overview query_servers(Endpoints& endpoints, Duration timeout) {
     if (!answer.status.ok()) {
       server.failure = answer.status.message.empty() ? "unreachable" : answer.status.message;
       server.lacks_leader = answer.status.reason == reason::kNoLeader;
+      if (Failure failure = endpoints.failure_from_status(answer); failure.code == kPermission)
+        overview.access_failure = std::move(failure);
     } else if (!server.status.ParseFromString(answer.message)) {
       server.failure = "its answer could not be read";
     }
@@ -268,6 +271,9 @@ Outcome<Frame> render_frame(Endpoints& endpoints, const Arguments& arguments, bo
     return Frame{view_text(*view, endpoints.clock().wall_milliseconds() / 1000), fingerprint_of(*view)};
   }
   const Overview overview = query_servers(endpoints, arguments.common.timeout);
+  // A slow check of the password may have ended only after the first call had timed out.
+  if (!view && overview.access_failure && std::ranges::none_of(overview.servers, &ServerStatus::reachable))
+    return std::unexpected(*overview.access_failure);
   is_available = has_quorum(overview, view) && !are_disks_full(view);
   return Frame{arguments.json ? json_of(overview, view).text() + '\n' : table_text(overview),
                view ? fingerprint_of(*view) : quorum_line(overview)};
