@@ -45,7 +45,11 @@ void BlameCheck::on_step(const Step& step) {
     if (step.is_dead_lettered(name)) check_dead(step, name, task);
     attempts_.erase(name);
   }
-  for (const auto& [name, before] : step.put) attempts_.erase(name);
+  for (const auto& [name, before] : step.put) {
+    const auto replaced = attempts_.extract(name);
+    if (replaced && (replaced.mapped().has_run || replaced.mapped().ran_before_put))
+      attempts_[name].ran_before_put = true;
+  }
   for (const auto& [name, owner] : step.assigned) {
     const auto task = history_.tasks().find(name);
     if (task == history_.tasks().end() || task->second.is_legacy) continue;

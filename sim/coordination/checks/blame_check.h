@@ -26,6 +26,7 @@ class BlameCheck {
     uint32_t losses_in_company = 0;
     bool has_run = false;
     bool was_postponed = false;
+    bool ran_before_put = false;  // the task replaced one that had run
     // The term in which the task was lost right after an outage. Only that term's leader is sure to excuse it.
     std::optional<Instant> excused_in_term;
     [[nodiscard]] uint32_t possible() const { return failures + losses_alone; }

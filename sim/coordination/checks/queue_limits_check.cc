@@ -92,7 +92,7 @@ void QueueLimitsCheck::check_order(const Name& name, const QueueHistory::Task& t
     if (per_key != 1 && (may_be_suspect(name) || may_be_suspect(other) || may_pass_over(lease, other))) continue;
     if (per_key != 1 && blame_.attempts_of(other).was_postponed) continue;
     // A put ends those exceptions, but only once the leader has applied it.
-    if (per_key != 1 && elder->second.put_at > known_to_leader) continue;
+    if (per_key != 1 && blame_.attempts_of(other).ran_before_put && elder->second.put_at > known_to_leader) continue;
     if (!is_older(other, elder->second, name, task)) continue;
     history_.report(name, fmt::format("was handed out before {}, which is older", other.second));
   }
