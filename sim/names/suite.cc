@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "conclave/v1/session.pb.h"
+#include "coordination/common/recipe.h"
 #include "etcd/rpc.pb.h"
 #include "sim/names/holders.h"
 #include "sim/node/node_suite.h"
@@ -77,6 +78,7 @@ class NestedNames final : public Workload {
     write_beside();
     if (crowd_batches_left_ > 0 && cluster_.leader() != SIZE_MAX) add_to_crowd();
     if (healed_at_ == kNever && random_.chance(1, 20)) break_claim(*holders_[random_.below(holders_.size())]);
+    if (random_.chance(1, 20)) overwrite_claim(*holders_[random_.below(holders_.size())]);
     context_.world.scheduler().schedule(context_.world.now() + milliseconds(20), [this] { step(); });
   }
 
@@ -116,6 +118,20 @@ class NestedNames final : public Workload {
     }
     context_.world.scheduler().schedule(context_.world.now() + random_.exponential(seconds(10)),
                                         [this, call] { cluster_.cancel(call); });
+  }
+
+  // Saves the claim's key without its lease, as an editor of keys does. Older feature levels allow that.
+  void overwrite_claim(const NameHolder& victim) {
+    const size_t node = cluster_.pick_server();
+    if (!victim.is_working() || victim.role.kind == HolderRole::Kind::kEtcdLock || cluster_.service(node) == nullptr ||
+        cluster_.server(node)->replica()->feature_level() < node::kFeatureLevelMax)
+      return;
+    etcdserverpb::PutRequest request;
+    request.set_key(coordination::claim_key(victim.role.name, LeaseId(victim.lease)));
+    // A put that comes after the release must not create the key.
+    request.set_ignore_value(true);
+    ++context_.result.counts["puts of claims"];
+    cluster_.call(node, "/etcdserverpb.KV/Put", request, {});
   }
 
   NodeCluster::Done count_if_ok(const char* what) {
@@ -168,8 +184,8 @@ void add_names_suite() {
   add_suite({.name = "names",
              .description = "nested names of locks, elections, groups and queues, and breaks of deaf holders",
              .run = &run_names,
-             .expected_counts = {"batches of older keys", "clashes refused", "deaf holders broken", "tasks put",
-                                 "terms broken", "willing holders broken"},
+             .expected_counts = {"batches of older keys", "clashes refused", "deaf holders broken", "puts of claims",
+                                 "tasks put", "terms broken", "willing holders broken"},
              .default_last_seed = 100});
 }
 

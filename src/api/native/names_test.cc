@@ -18,7 +18,7 @@ using namespace std::chrono_literals;
 // Session 1 has a TTL of 5 s. Sessions 2 and 3 outlast every test.
 class NamesTest : public ::testing::Test {
  protected:
-  NamesTest() {
+  explicit NamesTest(uint64_t level = node::kFeatureLevelMax) : cluster({.replica = {.feature_level_max = level}}) {
     cluster.elect();
     stream = std::make_unique<testing::SessionStream>(cluster);
     for (const int64_t session : {1, 2, 3})
@@ -41,6 +41,9 @@ class NamesTest : public ::testing::Test {
   template <class Request>
   std::unique_ptr<testing::FakeCall> call(const std::string& method, const std::string& text) {
     return cluster.call("/conclave.v1." + method, parse<Request>(text));
+  }
+  std::string put(const std::string& text) {
+    return cluster.call("/etcdserverpb.KV/Put", parse<etcdserverpb::PutRequest>(text))->outcome();
   }
   v1::LockClaim owner() {
     return call<v1::DescribeLock>("Locks/Describe", "name: 'a'")->answer<v1::LockDescription>().owner();
@@ -100,8 +103,7 @@ TEST_F(NamesTest, DataThatBlocksALockIsListedAndNeverBroken) {
 TEST_F(NamesTest, AnOlderKeyCannotDisplaceTheHolderByGettingALease) {
   cluster.put("a/config", "");
   send(1, "acquire { names: 'a' }");
-  const auto put = cluster.call("/etcdserverpb.KV/Put", parse<etcdserverpb::PutRequest>("key: 'a/config' lease: 2"));
-  EXPECT_TRUE(put->outcome().contains("NAME_TAKEN"));
+  EXPECT_TRUE(put("key: 'a/config' lease: 2").contains("NAME_TAKEN"));
   EXPECT_EQ(owner().key(), "a/1");
 }
 
@@ -121,7 +123,38 @@ TEST_F(NamesTest, NorCanItGetBetweenTheHoldersOfASharedLock) {
   EXPECT_TRUE(put_if_version_is(1).contains("NAME_TAKEN"));
 }
 
-TEST_F(NamesTest, ALeaderWhoseKeyLostItsLeaseCannotReturnByProclaiming) {
+TEST_F(NamesTest, APutCannotTakeAClaimOffItsLease) {
+  for (const int session : {1, 2}) send(session, "acquire { names: 'a' lock_delay_ms: 30000 }");
+  for (const char* request : {"key: 'a/1'", "key: 'a/1' lease: 3", "key: 'a/1' ignore_value: true", "key: 'a/2'"})
+    EXPECT_TRUE(put(request).contains("NAME_TAKEN")) << request;
+  EXPECT_EQ(owner().lease(), 1);
+  cluster.advance(7s);
+  EXPECT_TRUE(put("key: 'a/1'").contains("NAME_TAKEN"));
+  EXPECT_TRUE(owner().is_delayed());
+}
+
+TEST_F(NamesTest, ALeadersValueCanBeEditedOnlyOnItsLease) {
+  constexpr int64_t kSession = 0x7edcba9876543210;
+  stream->ask(testing::SessionStream::open_request(kSession, 5000));
+  send(kSession, "campaign { name: 'a' }");
+  const std::string edit = fmt::format("key: 'a/{:x}' value: 'edited' ", kSession);
+  EXPECT_TRUE(put(edit).contains("NAME_TAKEN"));
+  EXPECT_EQ(put(edit + "ignore_lease: true"), "OK");
+  EXPECT_EQ(put(edit + fmt::format("lease: {}", kSession)), "OK");
+  EXPECT_EQ(leader(), kSession);
+}
+
+TEST_F(NamesTest, OtherKeysChangeTheirLeasesAsInEtcd) {
+  cluster.grant(60, 7);
+  for (const int lease : {7, 0, 7, 2, 0}) EXPECT_EQ(put(fmt::format("key: 'nodes/7' lease: {}", lease)), "OK");
+}
+
+class NamesAtLevel9Test : public NamesTest {
+ protected:
+  NamesAtLevel9Test() : NamesTest(9) {}
+};
+
+TEST_F(NamesAtLevel9Test, ALeaderWhoseKeyLostItsLeaseCannotReturnByProclaiming) {
   for (const int session : {1, 2}) send(session, "campaign { name: 'a' }");
   const std::string first_term = claim();
   cluster.put("a/1", "edited");

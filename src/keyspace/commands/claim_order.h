@@ -1,4 +1,4 @@
-// Keeps a user's key from getting ahead of a lock's holder.
+// Keeps a user's put from changing who holds a lock.
 #pragma once
 
 #include "keyspace/common/requests.h"
@@ -11,5 +11,9 @@ namespace conclave::keyspace {
 // not at its end. A holder behind it would pass for a waiter, whose claim may be deleted. Below feature level 10 the
 // answer is always no.
 [[nodiscard]] bool jumps_line_of_claims(const Store& store, const Tables& tables, const PutRequest& put);
+
+// Returns whether the put takes a session's claim off its lease. The lock would pass on while the key keeps its create
+// revision, so the guards of both holders would hold. Below feature level 10 the answer is always no.
+[[nodiscard]] bool detaches_claim(const Store& store, const Tables& tables, const PutRequest& put);
 
 }  // namespace conclave::keyspace

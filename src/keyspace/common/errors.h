@@ -137,7 +137,10 @@ enum class GrpcCode : uint8_t {
   X(kNamespaceClosed, kPermissionDenied, "etcdserver: permission denied")                                          \
   X(kKeyWouldTakeLock, kFailedPrecondition,                                                                        \
     "NAME_TAKEN: with a lease, this key would displace the holder of the lock or election that it lies directly "  \
-    "below; delete the key first, or use another name")
+    "below; delete the key first, or use another name")                                                            \
+  X(kPutWouldDetachClaim, kFailedPrecondition,                                                                     \
+    "NAME_TAKEN: this key is a session's claim on a lock or election, so a put must keep its lease; to take the "  \
+    "claim away, use `conclave locks break` or `conclave elections transfer`")
 
 enum class ErrorId : uint8_t {
 #define X(identifier, code, text) identifier,
