@@ -123,7 +123,7 @@ class NestedNames final : public Workload {
   // Saves the claim's key without its lease, as an editor of keys does. Older feature levels allow that.
   void overwrite_claim(const NameHolder& victim) {
     const size_t node = cluster_.pick_server();
-    if (!victim.is_working() || victim.role.kind == HolderRole::Kind::kEtcdLock || cluster_.service(node) == nullptr ||
+    if (!victim.is_working() || cluster_.service(node) == nullptr ||
         cluster_.server(node)->replica()->feature_level() < node::kFeatureLevelMax)
       return;
     etcdserverpb::PutRequest request;

@@ -547,6 +547,8 @@ struct Text {
 };
 // The longest come first. Only net/grpc/status_reason.cc reads this.
 inline constexpr Text kTexts[] = {
+    {"this key is a claim on a lock or election, so a put must keep its lease, and the value of a shared lock", kNameTaken},
+    {"with a lease, this key would displace the holder of the lock or election above it; delete the key first", kNameTaken},
     {"etcdserver: can only promote a learner member which is in sync with leader", kLearnerNotReady},
     {"etcdserver: re-configuration failed due to not enough started members", kLastVoter},
     {"auth: authentication failed, password was given for no password user", kWrongPassword},

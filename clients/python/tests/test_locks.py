@@ -31,6 +31,15 @@ def test_a_wait_without_the_lock_raises_and_leaves_no_claim(site, client, other,
         eventually(lambda: len(site.claims("a")) == 1)
 
 
+def test_a_put_of_the_claims_key_is_refused_and_the_lock_stays(site, client, other):
+    with client.lock("a"):
+        (claim,) = site.claims("a")
+        with raises(Rejected, "NAME_TAKEN"):
+            other.put(f"a/{int(claim['lease']):x}", "edited")
+        with raises(NotAcquired, "WOULD_BLOCK"):
+            take(other, wait=0)
+
+
 def test_a_hold_is_over_after_its_block(site, client):
     with client.lock("ä/ö", note="nightly", lock_delay=1.5) as held:
         assert held and held.wait(0.01) and 0 < held.remaining <= 30

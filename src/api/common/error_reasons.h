@@ -21,6 +21,8 @@ namespace conclave::api {
     case keyspace::ErrorId::kNamespaceClosed: return reason::kNamespaceClosed;
     case keyspace::ErrorId::kDiskFull: return reason::kNoSpace;
     case keyspace::ErrorId::kTooManyRequests: return reason::kOverloaded;
+    case keyspace::ErrorId::kKeyWouldTakeLock: return reason::kNameTaken;
+    case keyspace::ErrorId::kPutWouldAlterClaim: return reason::kNameTaken;
     case keyspace::ErrorId::kAppliedButResponseTooLarge: return reason::kAppliedButAnswerTooLarge;
     case keyspace::ErrorId::kAuthNotEnabled: return reason::kAuthNotEnabled;
     case keyspace::ErrorId::kTooManyMembers: return reason::kTooManyMembers;

@@ -103,7 +103,7 @@ TEST_F(NamesTest, DataThatBlocksALockIsListedAndNeverBroken) {
 TEST_F(NamesTest, AnOlderKeyCannotDisplaceTheHolderByGettingALease) {
   cluster.put("a/config", "");
   send(1, "acquire { names: 'a' }");
-  EXPECT_TRUE(put("key: 'a/config' lease: 2").contains("NAME_TAKEN"));
+  EXPECT_TRUE(put("key: 'a/config' lease: 2").contains("would displace the holder"));
   EXPECT_EQ(owner().key(), "a/1");
 }
 
@@ -117,20 +117,41 @@ TEST_F(NamesTest, NorCanItGetBetweenTheHoldersOfASharedLock) {
     return cluster.call("/etcdserverpb.KV/Txn", txn)->outcome();
   };
   EXPECT_EQ(put_if_version_is(0), "OK") << "a put that does not run displaces nobody";
-  EXPECT_TRUE(put_if_version_is(1).contains("NAME_TAKEN"));
+  EXPECT_TRUE(put_if_version_is(1).contains("would displace the holder"));
   cluster.advance(7s);
   ASSERT_TRUE(owner().is_delayed());
-  EXPECT_TRUE(put_if_version_is(1).contains("NAME_TAKEN"));
+  EXPECT_TRUE(put_if_version_is(1).contains("would displace the holder"));
 }
 
 TEST_F(NamesTest, APutCannotTakeAClaimOffItsLease) {
   for (const int session : {1, 2}) send(session, "acquire { names: 'a' lock_delay_ms: 30000 }");
   for (const char* request : {"key: 'a/1'", "key: 'a/1' lease: 3", "key: 'a/1' ignore_value: true", "key: 'a/2'"})
-    EXPECT_TRUE(put(request).contains("NAME_TAKEN")) << request;
+    EXPECT_TRUE(put(request).contains("is a claim")) << request;
   EXPECT_EQ(owner().lease(), 1);
   cluster.advance(7s);
-  EXPECT_TRUE(put("key: 'a/1'").contains("NAME_TAKEN"));
+  EXPECT_TRUE(put("key: 'a/1'").contains("is a claim"));
+  EXPECT_EQ(send(3, "join { group: 'a' member: '1' }"), "NAME_TAKEN");
   EXPECT_TRUE(owner().is_delayed());
+}
+
+TEST_F(NamesTest, APutCannotChangeHowManyMayHold) {
+  send(1, "acquire { names: 'a' at_once: 3 }");
+  send(2, "acquire { names: 'a' }");
+  EXPECT_TRUE(put("key: 'a/1' value: 'edited' lease: 1").contains("is a claim"));
+  EXPECT_TRUE(put(R"(key: 'a/2' value: '\0003' ignore_lease: true)").contains("is a claim"));
+  EXPECT_EQ(put("key: 'a/1' ignore_value: true lease: 1"), "OK");
+}
+
+TEST_F(NamesTest, TheClaimsOfEtcdsRecipesKeepALease) {
+  for (const int lease : {7, 8}) cluster.grant(60, lease);
+  cluster.put("lock/7", "", 7);
+  EXPECT_TRUE(put("key: 'lock/7' value: 'edited'").contains("is a claim"));
+  cluster.put("a/7", "leader", 7);
+  send(1, "campaign { name: 'a' }");
+  cluster.advance(100ms);
+  EXPECT_TRUE(put("key: 'a/7' value: 'edited'").contains("is a claim"));
+  EXPECT_EQ(put("key: 'a/7' value: 'resumed' lease: 8"), "OK");
+  EXPECT_EQ(leader(), 8);
 }
 
 TEST_F(NamesTest, ALeadersValueCanBeEditedOnlyOnItsLease) {
@@ -138,7 +159,7 @@ TEST_F(NamesTest, ALeadersValueCanBeEditedOnlyOnItsLease) {
   stream->ask(testing::SessionStream::open_request(kSession, 5000));
   send(kSession, "campaign { name: 'a' }");
   const std::string edit = fmt::format("key: 'a/{:x}' value: 'edited' ", kSession);
-  EXPECT_TRUE(put(edit).contains("NAME_TAKEN"));
+  EXPECT_TRUE(put(edit).contains("is a claim"));
   EXPECT_EQ(put(edit + "ignore_lease: true"), "OK");
   EXPECT_EQ(put(edit + fmt::format("lease: {}", kSession)), "OK");
   EXPECT_EQ(leader(), kSession);
@@ -146,7 +167,8 @@ TEST_F(NamesTest, ALeadersValueCanBeEditedOnlyOnItsLease) {
 
 TEST_F(NamesTest, OtherKeysChangeTheirLeasesAsInEtcd) {
   cluster.grant(60, 7);
-  for (const int lease : {7, 0, 7, 2, 0}) EXPECT_EQ(put(fmt::format("key: 'nodes/7' lease: {}", lease)), "OK");
+  for (const int lease : {7, 0, 7, 2, 0})
+    EXPECT_EQ(put(fmt::format("key: 'nodes/7' value: 'up' lease: {}", lease)), "OK");
 }
 
 class NamesAtLevel9Test : public NamesTest {

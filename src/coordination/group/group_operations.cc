@@ -7,6 +7,7 @@
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
+#include "coordination/common/timer_record.h"
 #include "coordination/work/pool_records.h"
 
 namespace conclave::coordination {
@@ -31,7 +32,8 @@ GroupAndMember group_and_member_of(const v1::SessionRequest& request) {
 // A lock's name cannot be used for a group, because waiters would mistake the members for holders.
 bool is_claimed(const keyspace::View& view, ByteView name) {
   const std::optional<keyspace::KeyValue> oldest = owner_of(view, name);
-  return oldest && (is_on_original_lease(*oldest) || view.system_record(claim_record_key(oldest->key)) != nullptr);
+  return oldest && (is_on_original_lease(*oldest) || view.system_record(claim_record_key(oldest->key)) != nullptr ||
+                    view.system_record(lock_delay_timer_key(oldest->lease)) != nullptr);
 }
 
 bool is_pool_worker(const keyspace::View& view, const v1::Join& join) {

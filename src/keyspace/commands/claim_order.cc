@@ -24,6 +24,26 @@ bool is_claim_of_session(const Tables& tables, ByteView key, int64_t lease) {
   return tables.visible_record(fmt::format("timer/lock/{:x}", lease)) != nullptr;
 }
 
+ByteView parent_of(ByteView key) {
+  return key.substr(0, key.rfind('/') + 1);
+}
+
+// A service's registration may be named after its lease too, and must follow etcd's rules. Unlike a lock's claim it has
+// a value, and unlike an election's it has no session in its line.
+bool is_claim_of_recipe(const Store& store, const Tables& tables, ByteView key, const Version& version) {
+  constexpr size_t kClaimsReadMax = 64;
+  if (!is_named_after_lease(key, LeaseId(version.lease()))) return false;
+  if (version.value().empty()) return true;
+  return std::ranges::any_of(
+      store.tree().oldest_leased_children(parent_of(key), kClaimsReadMax),
+      [&](const Key* other) { return is_claim_of_session(tables, other->bytes(), other->head->lease()); });
+}
+
+// The claim of a shared lock has a zero byte and the number of holders as its value.
+bool is_holder_limit(ByteView value) {
+  return value.size() > 1 && value.front() == '\0' && value.find_first_not_of("0123456789", 1) == ByteView::npos;
+}
+
 bool could_end_in_lease_id(ByteView key) {
   constexpr size_t kDigitsMax = 16;
   const ByteView ending = key.substr(key.size() - std::min(key.size(), kDigitsMax + 1));
@@ -39,19 +59,25 @@ bool jumps_line_of_claims(const Store& store, const Tables& tables, const PutReq
   if (put.lease == 0) return false;
   const Version* const old = store.live_version(put.key);
   if (old == nullptr || old->lease() != 0) return false;
-  const ByteView prefix = put.key.substr(0, put.key.rfind('/') + 1);
+  const ByteView prefix = parent_of(put.key);
   if (prefix.empty() || prefix == put.key || !are_claims_protected(tables)) return false;
   if (store.tree().leased_children_totals(prefix).newest < old->create) return false;
   const Key* const owner = store.tree().oldest_leased_children(prefix, 1).front();
   return is_claim_of_session(tables, owner->bytes(), owner->head->lease());
 }
 
-bool detaches_claim(const Store& store, const Tables& tables, const PutRequest& put) {
+bool alters_claim(const Store& store, const Tables& tables, const PutRequest& put) {
   // Looking at the name first spares most puts a second search of the tree.
-  if (put.ignore_lease || !could_end_in_lease_id(put.key)) return false;
+  if (!could_end_in_lease_id(put.key)) return false;
   const Version* const old = store.live_version(put.key);
-  if (old == nullptr || old->lease() == 0 || old->lease() == put.lease) return false;
-  return are_claims_protected(tables) && is_claim_of_session(tables, put.key, old->lease());
+  if (old == nullptr || old->lease() == 0) return false;
+  const int64_t lease = put.ignore_lease ? old->lease() : put.lease;
+  const bool changes_limit =
+      !put.ignore_value && (is_holder_limit(old->value()) || is_holder_limit(put.value)) && put.value != old->value();
+  if ((lease == old->lease() && !changes_limit) || !are_claims_protected(tables)) return false;
+  if (is_claim_of_session(tables, put.key, old->lease())) return true;
+  // etcd's recipe resumes an election by moving its claim to a new lease.
+  return (lease == 0 || changes_limit) && is_claim_of_recipe(store, tables, put.key, *old);
 }
 
 }  // namespace conclave::keyspace

@@ -12,8 +12,9 @@ namespace conclave::keyspace {
 // answer is always no.
 [[nodiscard]] bool jumps_line_of_claims(const Store& store, const Tables& tables, const PutRequest& put);
 
-// Returns whether the put takes a session's claim off its lease. The lock would pass on while the key keeps its create
-// revision, so the guards of both holders would hold. Below feature level 10 the answer is always no.
-[[nodiscard]] bool detaches_claim(const Store& store, const Tables& tables, const PutRequest& put);
+// Returns whether the put takes a claim off its lease, or changes how many may hold beside it. The lock could pass on
+// while the key keeps its create revision, so the guards of both holders would hold. Below feature level 10 the answer
+// is always no.
+[[nodiscard]] bool alters_claim(const Store& store, const Tables& tables, const PutRequest& put);
 
 }  // namespace conclave::keyspace

@@ -380,7 +380,7 @@ ErrorId Execution::check_operation(const Operation& operation) const {
 ErrorId Execution::check_put(const PutRequest& put) const {
   if (put.lease != 0 && tables_.lease(LeaseId(put.lease)) == nullptr) return ErrorId::kLeaseNotFound;
   if (jumps_line_of_claims(store_, tables_, put)) return ErrorId::kKeyWouldTakeLock;
-  if (detaches_claim(store_, tables_, put)) return ErrorId::kPutWouldDetachClaim;
+  if (alters_claim(store_, tables_, put)) return ErrorId::kPutWouldAlterClaim;
   const bool needs_key = put.ignore_value || put.ignore_lease;
   return needs_key && store_.live_version(put.key) == nullptr ? ErrorId::kKeyNotFound : ErrorId::kNone;
 }

@@ -136,11 +136,9 @@ enum class GrpcCode : uint8_t {
   X(kNamespaceWaiters, kResourceExhausted, "etcdserver: too many requests")                                        \
   X(kNamespaceClosed, kPermissionDenied, "etcdserver: permission denied")                                          \
   X(kKeyWouldTakeLock, kFailedPrecondition,                                                                        \
-    "NAME_TAKEN: with a lease, this key would displace the holder of the lock or election that it lies directly "  \
-    "below; delete the key first, or use another name")                                                            \
-  X(kPutWouldDetachClaim, kFailedPrecondition,                                                                     \
-    "NAME_TAKEN: this key is a session's claim on a lock or election, so a put must keep its lease; to take the "  \
-    "claim away, use `conclave locks break` or `conclave elections transfer`")
+    "with a lease, this key would displace the holder of the lock or election above it; delete the key first")     \
+  X(kPutWouldAlterClaim, kFailedPrecondition,                                                                      \
+    "this key is a claim on a lock or election, so a put must keep its lease, and the value of a shared lock")
 
 enum class ErrorId : uint8_t {
 #define X(identifier, code, text) identifier,

@@ -151,6 +151,8 @@ func IsNamespaceLimit(reason string) bool {
 }
 
 var texts = [][2]string{
+	{"this key is a claim on a lock or election, so a put must keep its lease, and the value of a shared lock", "NAME_TAKEN"},
+	{"with a lease, this key would displace the holder of the lock or election above it; delete the key first", "NAME_TAKEN"},
 	{"auth: authentication failed, password was given for no password user", "UNAUTHENTICATED"},
 	{"etcdserver: authentication failed, invalid user ID or password", "UNAUTHENTICATED"},
 	{"the leader's disk is full; nothing was done", "NO_SPACE"},
