@@ -115,7 +115,56 @@ def running():
 def test_it(running, conclave_environment):
     pass
 """)
-    assert "RuntimeError: the service would work for your real cluster" in capfd.readouterr().out
+    assert "RuntimeError: this call would go to your real cluster" in capfd.readouterr().out
+
+
+def test_nothing_around_the_tests_reaches_the_real_cluster(tmp_path, monkeypatch):
+    (tmp_path / "pytest.ini").write_text("[pytest]\nusefixtures = conclave_environment\n")
+    (tmp_path / "conftest.py").write_text("import test_application")
+    with Server() as real:
+        monkeypatch.setenv("CONCLAVE_ENDPOINTS", real.endpoint)
+        run_pytest(tmp_path, f"""
+import atexit, conclave, os, pytest
+
+client = conclave.connect({real.endpoint!r}, user="", cacert="", cluster_id="")
+
+@client.lock("writer")
+def write():
+    client.put("k", "v")
+
+def expect_refusal():
+    assert os.environ["CONCLAVE_ENDPOINTS"] != {real.endpoint!r}
+    with pytest.raises(RuntimeError, match="real cluster"):
+        write()
+
+expect_refusal()
+atexit.register(conclave.connect({real.endpoint!r}, user="", cacert="", cluster_id="").put, "k", "at exit")
+
+@pytest.fixture(scope="session")
+def wide():
+    with client:
+        expect_refusal()
+        yield
+        expect_refusal()
+
+def test_it(wide, conclave_client):
+    write()
+    assert conclave_client.get("k")
+""")
+        assert real.connect().get("k") is None
+
+
+def test_a_test_without_the_environment_uses_its_own_cluster(tmp_path):
+    run_pytest(tmp_path, """
+import conclave
+
+def test_with(conclave_environment):
+    pass
+
+def test_without(conclave_server):
+    with conclave.connect(conclave_server.endpoint, user="", cacert="", cluster_id="") as client:
+        assert client.get("k") is None
+""")
 
 
 def test_a_service_that_runs_outside_the_environment_is_an_error():

@@ -132,6 +132,8 @@ class EngineHandle:
 
     # A test's fixture sets this, to give each handle that is not pinned a stand-in for the test's server.
     redirect: ClassVar[Callable[["EngineHandle"], "EngineHandle"] | None] = None
+    # pytest's plugin sets this around the tests that are redirected, to keep the code between them off the real cluster.
+    needs_redirect: ClassVar[bool] = False
 
     def __init__(self, options: Options) -> None:
         self.options = options
@@ -140,11 +142,19 @@ class EngineHandle:
 
     def pinned(self) -> "EngineHandle":
         """Returns a handle that stays with the present cluster when a fixture begins or ends."""
+        self._refuse_outside_test()
         handle = EngineHandle.redirect(self) if EngineHandle.redirect else self
         handle.is_pinned = True
         return handle
 
-    def get(self) -> Engine:
+    def _refuse_outside_test(self) -> None:
+        if self.needs_redirect and not EngineHandle.redirect and not self.is_pinned:
+            raise RuntimeError("this call would go to your real cluster, because conclave_environment lasts for one test. Make the call, "
+                               "or import the module that makes it, in a test or in a fixture with the scope of one test")
+
+    def get(self, *, to_close: bool = False) -> Engine:
+        if not to_close:
+            self._refuse_outside_test()
         if (redirect := EngineHandle.redirect) and not self.is_pinned:
             return redirect(self).get()
         pid = os.getpid()

@@ -3,7 +3,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from ._service import BaseService
+from ._engine import EngineHandle
 from ._threads import Client
 from .testing import Server
 
@@ -35,9 +35,16 @@ def _conclave_environment_first(request: pytest.FixtureRequest) -> None:
         request.getfixturevalue("conclave_environment")
 
 
-@pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_setup(item: pytest.Item) -> Iterator[None]:
-    """Fixtures of a wider scope come earlier still, so they must start no service."""
-    BaseService._expects_redirect = "conclave_environment" in getattr(item, "fixturenames", ())
-    yield
-    BaseService._expects_redirect = False
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    """If all tests are redirected, then no import and no child process is meant for the real cluster either."""
+    if "conclave_environment" in early_config.getini("usefixtures"):
+        EngineHandle.needs_redirect = True
+        patches = pytest.MonkeyPatch()
+        patches.setenv("CONCLAVE_ENDPOINTS", "started-outside-a-test.invalid:2379")
+        early_config.add_cleanup(patches.undo)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """This holds until the next test, so it covers fixtures of a wider scope, late threads and exit handlers."""
+    EngineHandle.needs_redirect = "conclave_environment" in getattr(item, "fixturenames", ())

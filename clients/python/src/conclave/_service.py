@@ -71,8 +71,6 @@ def check_call(function: Function, role: str) -> None:
 
 class BaseService(abc.ABC):
     client: "_threads.Client | aio.Client"
-    # pytest's plugin sets this while it prepares a test that has asked for `conclave_environment`.
-    _expects_redirect = False
 
     def __init__(self, endpoints: Endpoints, grace: float, keep: float, around: Function | None, options: Arguments) -> None:
         if not checked_milliseconds("grace", grace, _limits.TTL_MAX):
@@ -222,9 +220,6 @@ class BaseService(abc.ABC):
     def _new_run(self, owns_process: bool) -> Run:
         if self._is_running:
             raise RuntimeError("the service is already running")
-        if self._expects_redirect and not EngineHandle.redirect:
-            raise RuntimeError("the service would work for your real cluster, because its fixture has a wider scope than "
-                               "conclave_environment. Give that fixture the scope of one test")
         if not self._parts:
             raise RuntimeError("the service has nothing to do: register a function with work(), serve(), lead() or cron() first")
         return Run(lambda: type(self.client)(self._endpoints, **self._options), aio.Client(self._endpoints, **self._options),

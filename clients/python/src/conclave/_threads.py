@@ -352,7 +352,7 @@ class Client:
 
     def close(self) -> None:
         """Tells all work to stop, without waiting for it. Each lock is released when its block has ended."""
-        engine = self._engine.get()
+        engine = self._engine.get(to_close=True)
         submit(engine.close()).wait(engine.options.timeout)
 
 

@@ -317,7 +317,7 @@ class Client:
         drain_workers(self._engine.get(), keep)
 
     async def close(self) -> None:
-        await _result_of(submit(self._engine.get().close()))
+        await _result_of(submit(self._engine.get(to_close=True).close()))
 
 
 def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client:
