@@ -143,14 +143,17 @@ TEST_F(NamesTest, APutCannotChangeHowManyMayHold) {
 }
 
 TEST_F(NamesTest, TheClaimsOfEtcdsRecipesKeepALease) {
-  for (const int lease : {7, 8}) cluster.grant(60, lease);
+  for (const int lease : {7, 8, -5}) cluster.grant(60, lease);
   cluster.put("lock/7", "", 7);
   EXPECT_TRUE(put("key: 'lock/7' value: 'edited'").contains("is a claim"));
+  cluster.put("lock/-5", "", -5);
+  EXPECT_TRUE(put("key: 'lock/-5'").contains("is a claim"));
   cluster.put("a/7", "leader", 7);
   send(1, "campaign { name: 'a' }");
   cluster.advance(100ms);
   EXPECT_TRUE(put("key: 'a/7' value: 'edited'").contains("is a claim"));
   EXPECT_EQ(put("key: 'a/7' value: 'resumed' lease: 8"), "OK");
+  EXPECT_TRUE(put("key: 'a/7' value: 'edited'").contains("is a claim"));
   EXPECT_EQ(leader(), 8);
 }
 

@@ -32,25 +32,31 @@ ByteView parent_of(ByteView key) {
 // a value, and unlike an election's it has no session in its line.
 bool is_claim_of_recipe(const Store& store, const Tables& tables, ByteView key, const Version& version) {
   constexpr size_t kClaimsReadMax = 64;
-  if (!is_named_after_lease(key, LeaseId(version.lease()))) return false;
-  if (version.value().empty()) return true;
-  return std::ranges::any_of(
-      store.tree().oldest_leased_children(parent_of(key), kClaimsReadMax),
-      [&](const Key* other) { return is_claim_of_session(tables, other->bytes(), other->head->lease()); });
+  const bool is_named = is_named_after_lease(key, LeaseId(version.lease()));
+  if (is_named && version.value().empty()) return true;
+  // A leader that has resumed its election is on another lease than its key names.
+  const ByteView prefix = parent_of(key);
+  if (!is_named && (version.version == 1 || store.tree().leased_children_totals(prefix).oldest != version.create))
+    return false;
+  return std::ranges::any_of(store.tree().oldest_leased_children(prefix, kClaimsReadMax), [&](const Key* other) {
+    return is_claim_of_session(tables, other->bytes(), other->head->lease());
+  });
 }
 
 // The claim of a shared lock has a zero byte and the number of holders as its value.
 bool is_holder_limit(ByteView value) {
-  return value.size() > 1 && value.front() == '\0' && value.find_first_not_of("0123456789", 1) == ByteView::npos;
+  constexpr size_t kBytesMax = 11;
+  return value.size() > 1 && value.size() <= kBytesMax && value.front() == '\0' &&
+         value.find_first_not_of("0123456789", 1) == ByteView::npos;
 }
 
 bool could_end_in_lease_id(ByteView key) {
-  constexpr size_t kDigitsMax = 16;
-  const ByteView ending = key.substr(key.size() - std::min(key.size(), kDigitsMax + 1));
+  constexpr ByteView kLongestEnding = "/-8000000000000000";
+  const ByteView ending = key.substr(key.size() - std::min(key.size(), kLongestEnding.size()));
   const size_t slash = ending.rfind('/');
   if (slash == ByteView::npos) return false;
   const ByteView id = ending.substr(slash + 1);
-  return !id.starts_with('0') && id.find_first_not_of("0123456789abcdef") == ByteView::npos;
+  return !id.empty() && !id.starts_with('0') && id.find_first_not_of("-0123456789abcdef") == ByteView::npos;
 }
 
 }  // namespace
