@@ -1,6 +1,7 @@
 #include "sim/names/suite.h"
 
 #include <array>
+#include <map>
 #include <memory>
 #include <span>
 #include <string>
@@ -71,6 +72,11 @@ class NestedNames final : public Workload {
   static constexpr int kCrowdBatches = 36;
   static constexpr int kKeysPerBatch = 128;
 
+  struct Job {
+    const NameHolder* holder = nullptr;
+    int64_t lease = 0;
+  };
+
   const std::string& draw_name() { return names_.at(random_.below(names_.size())); }
 
   void step() {
@@ -79,6 +85,7 @@ class NestedNames final : public Workload {
     if (crowd_batches_left_ > 0 && cluster_.leader() != SIZE_MAX) add_to_crowd();
     if (healed_at_ == kNever && random_.chance(1, 20)) break_claim(*holders_[random_.below(holders_.size())]);
     if (random_.chance(1, 20)) overwrite_claim(*holders_[random_.below(holders_.size())]);
+    if (random_.chance(1, 20)) delete_abandoned_claims();
     context_.world.scheduler().schedule(context_.world.now() + milliseconds(20), [this] { step(); });
   }
 
@@ -120,7 +127,7 @@ class NestedNames final : public Workload {
                                         [this, call] { cluster_.cancel(call); });
   }
 
-  // Saves the claim's key without its lease, as an editor of keys does. Older feature levels allow that.
+  // Saves the claim's key without its lease, as an editor of keys does. At older feature levels, that grants twice.
   void overwrite_claim(const NameHolder& victim) {
     const size_t node = cluster_.pick_server();
     if (!victim.is_working() || cluster_.service(node) == nullptr ||
@@ -131,7 +138,19 @@ class NestedNames final : public Workload {
     // A put that comes after the release must not create the key.
     request.set_ignore_value(true);
     ++context_.result.counts["puts of claims"];
-    cluster_.call(node, "/etcdserverpb.KV/Put", request, {});
+    if (victim.role.kind == HolderRole::Kind::kEtcdLock)
+      overwritten_[request.key()] = {.holder = &victim, .lease = victim.lease};
+    cluster_.call(node, "/etcdserverpb.KV/Put", request, count_if_ok("leases taken away"));
+  }
+
+  // An etcd client's claim without a lease stays, so the operator deletes it once that client has stopped.
+  void delete_abandoned_claims() {
+    for (const auto& [key, job] : std::map(overwritten_)) {
+      if (job.holder->lease == job.lease) continue;
+      cluster_.erase(cluster_.pick_server(), key, [this, deleted = key](const NodeResponse& answer) {
+        if (answer.is_ok()) overwritten_.erase(deleted);
+      });
+    }
   }
 
   NodeCluster::Done count_if_ok(const char* what) {
@@ -158,6 +177,7 @@ class NestedNames final : public Workload {
   const bool forces_release_;
   std::array<std::string, 5> names_{"a", "a/b", "a/b/c", "a/b/d", "a/e"};
   std::vector<std::unique_ptr<NameHolder>> holders_;
+  std::map<std::string, Job> overwritten_;  // by the claim's key
   int crowd_batches_left_ = 0;
   Instant healed_at_ = kNever;
 };
@@ -184,8 +204,8 @@ void add_names_suite() {
   add_suite({.name = "names",
              .description = "nested names of locks, elections, groups and queues, and breaks of deaf holders",
              .run = &run_names,
-             .expected_counts = {"batches of older keys", "clashes refused", "deaf holders broken", "puts of claims",
-                                 "tasks put", "terms broken", "willing holders broken"},
+             .expected_counts = {"batches of older keys", "clashes refused", "deaf holders broken", "leases taken away",
+                                 "puts of claims", "tasks put", "terms broken", "willing holders broken"},
              .default_last_seed = 100});
 }
 

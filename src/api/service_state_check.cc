@@ -38,7 +38,7 @@ void check_move(const keyspace::Namespace& space, StateCheck& check) {
   check.expect(move.source != move.destination, "it goes to its own cluster");
   if (move.is_draining() || !space.prefix.ends_with('/')) return;
   check.for_each_key(space.prefix, [&](ByteView /*rest*/, const keyspace::KeyValue& key) {
-    check.expect(!key.lease.is_set(), "{} is held after the drain", key.key);
+    check.expect(!key.is_in_line(), "{} is held after the drain", key.key);
     check.expect(move.state > kCommitted || key.mod <= move.revision, "{} was written after the freeze", key.key);
   });
 }

@@ -547,6 +547,7 @@ struct Text {
 };
 // The longest come first. Only net/grpc/status_reason.cc reads this.
 inline constexpr Text kTexts[] = {
+    {"the key that this lease would claim exists without a lease, so it holds no lock or election; delete it first", kNameTaken},
     {"this key is a claim on a lock or election, so a put must keep its lease, and the value of a shared lock", kNameTaken},
     {"with a lease, this key would displace the holder of the lock or election above it; delete the key first", kNameTaken},
     {"etcdserver: can only promote a learner member which is in sync with leader", kLearnerNotReady},

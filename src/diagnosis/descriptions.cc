@@ -9,16 +9,34 @@
 #include "text/quoting.h"
 
 namespace conclave::diagnosis {
+namespace {
+
+// Release 0.4 reports a user's key without a lease as the owner too, but gives it no note.
+bool has_lost_lease(const v1::LockClaim& claim) {
+  return claim.lease() == 0 && !claim.note().empty();
+}
+
+std::string describe_key_in_line(const v1::LockClaim& claim) {
+  return fmt::format("the key '{}', which {}", claim.key(),
+                     has_lost_lease(claim) ? "has lost its lease" : "is not a claim");
+}
+
+}  // namespace
 
 bool is_foreign(const v1::LockClaim& claim) {
   return !claim.key().empty() && !claim.is_delayed() && !is_named_after_lease(claim.key(), LeaseId(claim.lease()));
 }
 
 std::string describe_foreign_key(const std::string& name, const v1::LockClaim& owner) {
-  return fmt::format("'{}' is blocked by the key '{}', which is not a claim", name, owner.key());
+  return fmt::format("'{}' is blocked by {}", name, describe_key_in_line(owner));
 }
 
 std::string advice_on_foreign_key(const v1::LockClaim& owner) {
+  if (has_lost_lease(owner)) {
+    return fmt::format(
+        "An etcd client may still hold it, and it never expires. Once that client has stopped: `conclave kv del {}`.",
+        quote_final_argument(owner.key()));
+  }
   if (owner.lease() == 0)
     return "Release 0.4 finds no claim behind 4,096 older keys. Upgrade the servers, or use another name.";
   return fmt::format(
@@ -29,7 +47,7 @@ std::string advice_on_foreign_key(const v1::LockClaim& owner) {
 }
 
 std::string describe_claim_client(const v1::LockClaim& claim) {
-  if (is_foreign(claim)) return fmt::format("the key '{}', which is not a claim", claim.key());
+  if (is_foreign(claim)) return describe_key_in_line(claim);
   if (claim.is_delayed()) return "an expired session, until its lock delay has passed";
   if (!claim.description().empty()) return claim.description();
   return fmt::format("{} {:x}", claim.is_session() ? "session" : "an etcd client with lease",

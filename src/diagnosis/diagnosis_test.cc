@@ -62,6 +62,16 @@ TEST(LockProblems, AForeignKeyIsNamedAtOnceAndNoBreakIsAdvised) {
   EXPECT_FALSE(problems[0].finding().what_to_do().contains("break"));
 }
 
+TEST(LockProblems, AClaimWithoutALeaseIsDeletedOnlyOnceItsClientHasStopped) {
+  v1::LockDescription lock = described({.name = "orders", .holders = {1}, .waiters = {2}, .waited_ms = 1});
+  lock.mutable_owner()->set_key("orders/1");
+  lock.mutable_owner()->set_lease(0);
+  lock.mutable_owner()->set_note("it never expires");
+  const Problems problems = lock_problems({ContendedLock(lock)}, kLongWaitMs);
+  ASSERT_EQ(summary(problems), Texts{"lock_blocked orders"});
+  EXPECT_TRUE(problems[0].finding().what_to_do().contains("has stopped: `conclave kv del orders/1`"));
+}
+
 TEST(LockProblems, ADeadlockNamesItsClientsAndALockToBreak) {
   const Problems problems = problems_of({{"a", {1}, {2}}, {"b c", {2}, {1}}});
   ASSERT_EQ(summary(problems), Texts{"deadlock a"});

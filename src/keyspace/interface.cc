@@ -11,7 +11,8 @@ KeyValue key_value(const Version* version) {
           .create = Revision(version->create),
           .mod = Revision(version->mod),
           .version = version->version,
-          .lease = LeaseId(version->lease())};
+          .lease = LeaseId(version->lease()),
+          .is_moved_claim = version->is_moved_claim()};
 }
 
 std::vector<KeyValue> key_values(const std::vector<Key*>& keys) {

@@ -27,6 +27,10 @@ struct KeyValue {
   Revision mod;
   int64_t version = 0;
   LeaseId lease;
+  bool is_moved_claim = false;  // see tables/moved_claim_record.h
+
+  // Returns whether the key has a place in the line of the lock or election directly above it.
+  [[nodiscard]] bool is_in_line() const { return lease.is_set() || is_moved_claim; }
 };
 
 // The state after applying entry `index()`. Call it only between commands, on the replica's thread.
@@ -43,7 +47,7 @@ class View {
   // Returns up to `count` keys in order of create revision. For the claims on a lock, this is fencing token order.
   [[nodiscard]] virtual std::vector<KeyValue> oldest_keys(const KeyRange& range, size_t count) const = 0;
   // These three are about the leased keys directly below `prefix`, which must end with a slash. Other keys cost them no
-  // time. The last one returns keys in key order, from `from` on.
+  // time. The last one returns keys in key order, from `from` on. A moved claim counts as leased.
   [[nodiscard]] virtual int64_t count_leased_children(ByteView prefix) const = 0;
   [[nodiscard]] virtual std::vector<KeyValue> oldest_leased_children(ByteView prefix, size_t count) const = 0;
   [[nodiscard]] virtual std::vector<KeyValue> leased_children(ByteView prefix, ByteView from, size_t count) const = 0;

@@ -4,6 +4,7 @@
 #include "base/mark.h"
 #include "keyspace/common/limits.h"
 #include "keyspace/common/wire.h"
+#include "keyspace/tables/moved_claim_record.h"
 
 namespace conclave::keyspace {
 namespace {
@@ -278,6 +279,12 @@ Status SnapshotLoader::finish() {
   if (!end_seen_ || !partial_record_.empty()) return fail(ErrorCode::kMalformed, "snapshot is cut short");
   if (!keyspace_.store_.finish_load(revision_, compaction_revision_, event_digest_)) {
     return fail(ErrorCode::kMalformed, "snapshot: events out of order");
+  }
+  const auto& records = keyspace_.tables_.records();
+  for (auto at = records.lower_bound(kMovedClaimRecordPrefix);
+       at != records.end() && at->first.starts_with(kMovedClaimRecordPrefix); ++at) {
+    const ByteView key = ByteView(at->first).substr(kMovedClaimRecordPrefix.size());
+    if (keyspace_.store_.live_version(key) != nullptr) keyspace_.store_.mark_moved_claim(key);
   }
   NamespaceCount count;
   for (uint32_t units = UINT32_MAX; !count.run(keyspace_.store_, keyspace_.tables_, units);) units = UINT32_MAX;

@@ -13,6 +13,7 @@
 #include "coordination/common/timer_record.h"
 #include "coordination/work/queue_records.h"
 #include "keyspace/tables/clearance.h"
+#include "keyspace/tables/moved_claim_record.h"
 #include "text/durations.h"
 #include "text/sizes.h"
 
@@ -20,12 +21,12 @@ namespace conclave::timeline {
 namespace {
 
 // These change with the clients' work, like those of keyspace::kOwnedRecordKinds, or with each start or stop of a
-// server.
+// server, or with the feature level.
 constexpr auto kRoutineRecords = std::to_array<std::string_view>(
     {coordination::kQueueSequencerRecordKey, coordination::kTimerRecordPrefix, coordination::kClockRecordKey,
      coordination::kConsumerRecordPrefix, "away/", "enqueued/", keyspace::kOwnerRecordPrefix,
      keyspace::kSessionUserRecordPrefix, keyspace::kTokenKeyRecordPrefix, keyspace::kAccessRulesVersionKey,
-     "lease-remaining/", "member/", "member-upkeep"});
+     "lease-remaining/", "member/", "member-upkeep", keyspace::kMovedClaimsSinceRecordKey});
 
 constexpr auto kLimitNames = std::to_array<std::string_view>(
     {"quota", "write rate", "sessions", "leases", "watches", "waiters", "pools", "queues", "read rate", "schedules"});

@@ -15,6 +15,7 @@
 #include "keyspace/common/digest.h"
 #include "keyspace/interface.h"
 #include "keyspace/tables/clearance.h"
+#include "keyspace/tables/moved_claim_record.h"
 
 namespace conclave::timeline {
 namespace {
@@ -180,6 +181,11 @@ void Recorder::scan_state() {
       return true;
     });
   }
+  view.scan_records(keyspace::kMovedClaimRecordPrefix, {}, SIZE_MAX, [this](ByteView key, const keyspace::Record&) {
+    const Version* const claim = keyspace_->store().live_version(key.substr(keyspace::kMovedClaimRecordPrefix.size()));
+    if (claim != nullptr && claim->lease() == 0) on_leased_key(*claim, false);
+    return true;
+  });
   grant_touched_lines();
   stamp_ = stamp;
 }
@@ -310,7 +316,7 @@ Record Recorder::record_of(const Grant& grant) {
 // ---- All grants ----
 
 void Recorder::on_event(const Version& event) {
-  if (event.previous != nullptr && event.previous->lease() != 0) {
+  if (event.previous != nullptr && event.previous->is_in_line()) {
     if (Grant* const grant = grants_.find(hash_of(event.key))) return on_changed_grant(*grant, event);
   }
   if (event.lease() != 0) on_leased_key(event, true);
@@ -365,7 +371,7 @@ void Recorder::on_changed_grant(Grant& grant, const Version& event) {
     return erase(grant);
   }
   if (event.lease() == grant.lease.value()) return;
-  const bool stays_in_line = event.lease() != 0 && (grant.kind == Kind::kLock || grant.kind == Kind::kTerm);
+  const bool stays_in_line = event.is_in_line() && (grant.kind == Kind::kLock || grant.kind == Kind::kTerm);
   if (grant.state == Grant::State::kHeld) {
     Ending ending{.cause = Cause::kReplaced};
     if (std::optional<Ending> by_lease = ending_by_lease(grant)) {
@@ -373,6 +379,8 @@ void Recorder::on_changed_grant(Grant& grant, const Version& event) {
       ending.detail += ending.detail.empty() ? "a lock delay followed" : "; a lock delay followed";
     } else if (event.lease() != 0) {
       ending.detail = client_of(LeaseId(event.lease())).description;
+    } else if (stays_in_line) {
+      ending.detail = "a put took its lease away; it blocks the name until its key is deleted";
     }
     end(grant, ending);
   }

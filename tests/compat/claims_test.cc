@@ -18,7 +18,7 @@ TEST(Claims, AreWrittenAsTheyWere) {
                      {{"exclusive", coordination::encode_holder_limit(1)},
                       {"three", coordination::encode_holder_limit(3)},
                       {"thousand", coordination::encode_holder_limit(1000)},
-                      {"shared", coordination::encode_holder_limit(coordination::kUnlimitedHolders)}});
+                      {"shared", coordination::encode_holder_limit(kUnlimitedHolders)}});
 }
 
 TEST(Claims, WhatWasWrittenIsRead) {
@@ -31,7 +31,7 @@ TEST(Claims, WhatWasWrittenIsRead) {
   EXPECT_EQ(allows("exclusive"), 1U);
   EXPECT_EQ(allows("three"), 3U);
   EXPECT_EQ(allows("thousand"), 1000U);
-  EXPECT_EQ(allows("shared"), coordination::kUnlimitedHolders);
+  EXPECT_EQ(allows("shared"), kUnlimitedHolders);
 }
 
 TEST(Claims, TheGuardsAndTheRecordOfABreakStayAsTheyWere) {

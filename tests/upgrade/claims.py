@@ -5,6 +5,7 @@ claims.py [--conclave BINARY] [--before BINARY]
 """
 import json
 import sys
+from base64 import b64encode
 from contextlib import ExitStack
 from subprocess import DEVNULL, PIPE, Popen
 
@@ -42,6 +43,9 @@ def run(options):
         wait_until("feature level 9", lambda: level() == 9)
         for batch in range(40):
             call(first.endpoint, "/v3/kv/txn", success=[put_operation(f"orders/{batch}-{number}") for number in range(128)])
+        for lease in 7, 8:
+            call(first.endpoint, "/v3/lease/grant", ID=lease, TTL=3600)
+            call(first.endpoint, "/v3/kv/put", key=b64encode(b"resumed/7").decode(), lease=lease)
         cluster.replace([first, second], new)
         waiter = claim("orders", "--", "true")
         for leader in first, last:
@@ -60,6 +64,13 @@ def run(options):
         break_lock(new, first, says="its session ends")
         break_lock(old, first, says="backup")
         print("at level 10 the waiter gets its lock, and both command lines break one", flush=True)
+
+        expect(new, first, "kv", "put", "resumed/7", "edited")
+        for server in cluster.servers:
+            expect(new, server, "lock", "resumed", "--try", code=NOT_ACQUIRED)
+        expect(new, first, "kv", "del", "resumed/7")
+        assert claim("resumed", "--try", "--", "true").wait(timeout=30) == 0
+        print("a claim that moved to another lease under 0.4 keeps its place without one", flush=True)
 
 
 if __name__ == "__main__":

@@ -170,7 +170,7 @@ void Classification::note_delete(const KeyRange& range) {
   if (!namespaces.has_closed()) return;
   if (range.is_point()) {
     const keyspace::Version* const head = keyspace_->store().live_version(range.begin);
-    if (space != nullptr && space->is_closed && head != nullptr && head->lease() == 0) closed_ = space;
+    if (space != nullptr && space->is_closed && head != nullptr && !head->is_in_line()) closed_ = space;
     return;
   }
   for (const auto& [name, each] : namespaces.all()) {

@@ -33,7 +33,7 @@ class WriteWalk {
     if (range.is_point()) {
       const Namespace* const space = namespaces_.of_key(range.begin);
       const keyspace::Version* const head = keyspace_.store().live_version(range.begin);
-      return erase_in(space, space != nullptr && space->move.is_draining() && (head == nullptr || head->lease() != 0));
+      return erase_in(space, space != nullptr && space->move.is_draining() && (head == nullptr || head->is_in_line()));
     }
     for (const auto& [id, space] : namespaces_.blocked_by_moves()) {
       // There may be hundreds that have moved, and their ranges take time to list.
@@ -85,7 +85,7 @@ class WriteWalk {
   void add_guard(const keyspace::Compare& compare) {
     if (!keyspace::requires_token(compare) && !keyspace::requires_lease(compare)) return;
     const keyspace::Version* const head = keyspace_.store().live_version(compare.key);
-    if (head == nullptr || head->lease() != 0) claims_.push_back(compare.key);
+    if (head == nullptr || head->is_in_line()) claims_.push_back(compare.key);
   }
   [[nodiscard]] bool is_guarded_in(const Namespace* space) const {
     return std::ranges::any_of(claims_, [&](ByteView claim) { return namespaces_.of_key(claim) == space; });

@@ -23,6 +23,7 @@ namespace conclave::api {
     case keyspace::ErrorId::kTooManyRequests: return reason::kOverloaded;
     case keyspace::ErrorId::kKeyWouldTakeLock: return reason::kNameTaken;
     case keyspace::ErrorId::kPutWouldAlterClaim: return reason::kNameTaken;
+    case keyspace::ErrorId::kKeyIsNoClaim: return reason::kNameTaken;
     case keyspace::ErrorId::kAppliedButResponseTooLarge: return reason::kAppliedButAnswerTooLarge;
     case keyspace::ErrorId::kAuthNotEnabled: return reason::kAuthNotEnabled;
     case keyspace::ErrorId::kTooManyMembers: return reason::kTooManyMembers;

@@ -55,6 +55,13 @@ TEST_F(MoveCallsTest, HoldersAreThoseOfThePrefix) {
   EXPECT_EQ(list.ShortDebugString(), R"(holders { lease: 1 key: "a/1" ttl_ms: 60000 lock_delay_ms: 700 })");
 }
 
+TEST_F(MoveCallsTest, AClaimThatHasLostItsLeaseIsStillAHolder) {
+  cluster_.grant(60, 7);
+  for (const int lease : {7, 0}) cluster_.put("a/7", "leader", lease);
+  EXPECT_EQ(call("", kHolders, "name: 'ann'")->answer<v1::HolderList>().ShortDebugString(),
+            R"(holders { key: "a/7" })");
+}
+
 TEST_F(MoveCallsTest, OnlyWhatBelongsToThePrefixIsExportedAndCleared) {
   EXPECT_EQ(import_facts("facts { name: 'a' queue {} } facts { name: 'a.b' queue {} } facts { name: 'a/q' queue {} } "
                          "facts { name: 'ab' queue {} } facts { name: 'a/p' pool { delay_ms: 5 } }"),

@@ -45,6 +45,9 @@ class NamesTest : public ::testing::Test {
   std::string put(const std::string& text) {
     return cluster.call("/etcdserverpb.KV/Put", parse<etcdserverpb::PutRequest>(text))->outcome();
   }
+  void erase(const std::string& key) {
+    cluster.call("/etcdserverpb.KV/DeleteRange", parse<etcdserverpb::DeleteRangeRequest>("key: '" + key + "'"));
+  }
   v1::LockClaim owner() {
     return call<v1::DescribeLock>("Locks/Describe", "name: 'a'")->answer<v1::LockDescription>().owner();
   }
@@ -142,19 +145,65 @@ TEST_F(NamesTest, APutCannotChangeHowManyMayHold) {
   EXPECT_EQ(put("key: 'a/1' ignore_value: true lease: 1"), "OK");
 }
 
-TEST_F(NamesTest, TheClaimsOfEtcdsRecipesKeepALease) {
-  for (const int lease : {7, 8, -5}) cluster.grant(60, lease);
-  cluster.put("lock/7", "", 7);
-  EXPECT_TRUE(put("key: 'lock/7' value: 'edited'").contains("is a claim"));
-  cluster.put("lock/-5", "", -5);
-  EXPECT_TRUE(put("key: 'lock/-5'").contains("is a claim"));
-  cluster.put("a/7", "leader", 7);
-  send(1, "campaign { name: 'a' }");
-  cluster.advance(100ms);
-  EXPECT_TRUE(put("key: 'a/7' value: 'edited'").contains("is a claim"));
-  EXPECT_EQ(put("key: 'a/7' value: 'resumed' lease: 8"), "OK");
-  EXPECT_TRUE(put("key: 'a/7' value: 'edited'").contains("is a claim"));
-  EXPECT_EQ(leader(), 8);
+TEST_F(NamesTest, AnEtcdClaimHoldsUntilItIsDeletedWhateverLeaseItHas) {
+  cluster.grant(60, 8);
+  for (const int lease : {7, -5}) {
+    cluster.grant(60, lease);
+    const std::string key = fmt::format("a/{}", lease);
+    for (const int next : {lease, 8, 0, 0, lease, 0}) {
+      ASSERT_EQ(put(fmt::format("key: '{}' value: 'leader' lease: {}", key, next)), "OK");
+      EXPECT_EQ(send(2, "acquire { names: 'a' try: true }"), "WOULD_BLOCK") << next;
+    }
+    send(2, "acquire { names: 'a' }");
+    EXPECT_EQ(owner().key(), key);
+    erase(key);
+    EXPECT_TRUE(stream->answer().has_granted());
+    send(2, "release { " + claim() + "}");
+    cluster.put(key, "now it is data");
+    EXPECT_EQ(owner().key(), "");
+  }
+}
+
+TEST_F(NamesTest, AnEtcdWaiterWithoutALeaseKeepsItsPlaceAndIsNotBroken) {
+  cluster.grant(2, 7);
+  send(2, "campaign { name: 'a' }");
+  for (const int lease : {7, 0}) cluster.put("a/7", "candidate", lease);
+  send(3, "campaign { name: 'a' }");
+  send(2, "resign { " + claim() + "}");
+  cluster.advance(4s);
+  EXPECT_EQ(owner().key(), "a/7") << "its guard outlasts its old lease";
+  EXPECT_TRUE(owner().note().contains("never expires"));
+  EXPECT_TRUE(call<v1::BreakLock>("Locks/Break", claim())->outcome().contains("NAME_TAKEN"));
+  erase("a/7");
+  EXPECT_EQ(leader(), 3);
+}
+
+TEST_F(NamesTest, AnEtcdClaimCannotBeMadeShared) {
+  for (const int lease : {7, 8}) cluster.grant(60, lease);
+  for (const int lease : {7, 8, 0}) {
+    cluster.put("a/7", "leader", lease);
+    EXPECT_TRUE(put(R"(key: 'a/7' value: '\0003' ignore_lease: true)").contains("is a claim")) << lease;
+  }
+}
+
+TEST_F(NamesTest, EtcdsRecipeTakesAnExistingKeyForItsClaimOnlyIfItIsInLine) {
+  for (const int lease : {7, 8}) cluster.grant(60, lease);
+  const auto lock = [this] {
+    return cluster.call("/v3lockpb.Lock/Lock", parse<v3lockpb::LockRequest>("name: 'a' lease: 7"))->outcome();
+  };
+  cluster.put("a/7", "saved after the release");
+  EXPECT_TRUE(lock().contains("delete it first"));
+  cluster.put("a/7", "", 8);
+  EXPECT_EQ(lock(), "OK");
+  cluster.put("a/7", "");
+  EXPECT_EQ(send(2, "acquire { names: 'a' try: true }"), "WOULD_BLOCK");
+  EXPECT_EQ(lock(), "OK");
+}
+
+TEST_F(NamesTest, DataLeavesTheLineWithItsLease) {
+  cluster.grant(60, 7);
+  for (const int lease : {7, 7, 0}) cluster.put("a/17", "an order", lease);
+  EXPECT_EQ(send(2, "acquire { names: 'a' try: true }"), "");
 }
 
 TEST_F(NamesTest, ALeadersValueCanBeEditedOnlyOnItsLease) {
@@ -187,6 +236,12 @@ TEST_F(NamesAtLevel9Test, ALeaderWhoseKeyLostItsLeaseCannotReturnByProclaiming) 
   ASSERT_EQ(leader(), 2);
   EXPECT_EQ(send(1, "proclaim { " + first_term + "}"), "NOT_OWNER");
   EXPECT_EQ(leader(), 2);
+}
+
+TEST_F(NamesAtLevel9Test, AnEtcdClaimLeavesTheLineWithItsLeaseAsOnOlderServers) {
+  cluster.grant(60, 7);
+  for (const int lease : {7, 0}) cluster.put("a/7", "leader", lease);
+  EXPECT_EQ(owner().key(), "");
 }
 
 TEST_F(NamesTest, AKeyThatEtcdsRecipeWaitsForIsNamed) {

@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/holder_limit.h"
 #include "cli/coordinate/claim_command.h"
 #include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
@@ -13,8 +14,6 @@
 
 namespace conclave::cli {
 namespace {
-
-constexpr int64_t kHolderLimitMax = 1000;
 
 struct Arguments {
   ClaimArguments claim;

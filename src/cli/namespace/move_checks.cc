@@ -149,6 +149,12 @@ Outcome<> check_holders(ImportConnection& source, const std::string& name, Durat
   v1::ListHolders request;
   request.set_name(name);
   ASSIGN_OR_RETURN(const auto list, source.call(rpc::moves::kHolders, request));
+  if (const auto endless = std::ranges::find(list.holders(), 0, &v1::Holder::lease); endless != list.holders().end()) {
+    return failed(
+        kNegativeResult,
+        fmt::format("'{}' may be a claim, and has lost its lease, so the move could wait for ever", endless->key()),
+        "Stop its client and delete the key. If it is data, put it again afterwards.");
+  }
   const auto wait_ms_for = [](const v1::Holder& holder) { return holder.ttl_ms() + holder.lock_delay_ms(); };
   const auto longest = std::ranges::max_element(list.holders(), {}, wait_ms_for);
   if (longest == list.holders().end() || wait_ms_for(*longest) <= to_milliseconds(wait_max)) return {};

@@ -6,10 +6,11 @@
 
 #include "coordination/common/command_builder.h"
 #include "keyspace/interface.h"
+#include "keyspace/tables/feature_record.h"
 
 namespace conclave::coordination {
 
-inline constexpr uint64_t kClaimsFeatureLevel = 10;
+using keyspace::kClaimsFeatureLevel;
 
 [[nodiscard]] uint64_t feature_level_of(const keyspace::View& view);
 

@@ -10,10 +10,10 @@
 
 namespace conclave::coordination {
 
-// A put without a lease keeps the key and its create revision, but a native lock no longer counts it as a claim.
+// Below feature level 10, a put without a lease takes a claim out of a native lock's line.
 bool ClaimQueue::has_claim(const keyspace::View& view, const std::string& key, Revision create) const {
   const std::optional<keyspace::KeyValue> own = view.get(key);
-  return own && own->create == create && (scope_ == Scope::kWholePrefix || own->lease.is_set());
+  return own && own->create == create && (scope_ == Scope::kWholePrefix || own->is_in_line());
 }
 
 // Claims created by the same transaction are ordered by key, so two of them are never granted at once.

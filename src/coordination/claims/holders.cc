@@ -17,7 +17,8 @@ using keyspace::View;
 
 // A lock delay moves a claim to another lease, so the version before that counts too.
 bool deletes_claim(const keyspace::Version& event) {
-  if (!event.is_tombstone() || event.previous == nullptr || event.previous->lease() == 0) return false;
+  if (!event.is_tombstone() || event.previous == nullptr || !event.previous->is_in_line()) return false;
+  if (event.previous->is_moved_claim()) return true;
   const auto is_on_named_lease = [&event](const keyspace::Version* version) {
     return version != nullptr && is_named_after_lease(event.key->bytes(), LeaseId(version->lease()));
   };
@@ -96,7 +97,7 @@ v1::LockClaim lock_claim_of(const View& view, const KeyValue& claim) {
   out.set_token(claim.create.value());
   out.set_lease(claim.lease.value());
   const ClaimRecord record = claim_record_of(view, claim.key);
-  out.set_note(record.note);
+  out.set_note(claim.lease.is_set() ? record.note : "a put took its lease away, so it never expires");
   out.set_lock_delay_ms(record.lock_delay_ms);
   if (const uint32_t at_once = holder_limit_of(view, claim); at_once > 1) out.set_at_once(at_once);
   if (const keyspace::Session* session = session_of(view, claim.key)) {

@@ -1,7 +1,6 @@
 #include "coordination/claims/shared_lock_queue.h"
 
 #include <algorithm>
-#include <charconv>
 
 #include <fmt/format.h>
 
@@ -11,18 +10,6 @@
 #include "coordination/common/recipe.h"
 
 namespace conclave::coordination {
-namespace {
-
-uint32_t parse_holder_limit(ByteView value) {
-  if (value.size() < 2 || value.front() != '\0' || value[1] == '0') return 1;
-  uint32_t number = 0;
-  const char* const end = value.data() + value.size();
-  const auto [at, error] = std::from_chars(value.data() + 1, end, number);
-  const bool is_one = error == std::errc() && at == end && (number <= kHolderLimitMax || number == kUnlimitedHolders);
-  return is_one ? number : 1;
-}
-
-}  // namespace
 
 std::string encode_holder_limit(uint32_t at_once) {
   return at_once <= 1 ? std::string() : fmt::format("{}{}", '\0', at_once);

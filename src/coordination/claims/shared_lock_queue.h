@@ -20,16 +20,13 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/holder_limit.h"
 #include "base/types.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
 
 class StateCheck;
-
-// A semaphore's size is limited because withdrawing a waiter needs one guard for each claim that blocks it.
-inline constexpr uint32_t kHolderLimitMax = 1000;
-inline constexpr uint32_t kUnlimitedHolders = UINT32_MAX;
 
 // Returns the claim's value: empty for an exclusive lock, otherwise a zero byte followed by the decimal number.
 [[nodiscard]] std::string encode_holder_limit(uint32_t at_once);

@@ -85,7 +85,7 @@ bool is_direct_child(ByteView prefix, ByteView key) {
 }
 
 bool is_claim(ByteView prefix, const keyspace::KeyValue& key) {
-  return key.lease.is_set() && is_direct_child(prefix, key.key);
+  return key.is_in_line() && is_direct_child(prefix, key.key);
 }
 
 ByteView name_of(ByteView key) {

@@ -40,7 +40,7 @@ namespace conclave::coordination {
 [[nodiscard]] keyspace::RangeRequest oldest_claim_request(ByteView prefix, ByteView prefix_end);
 
 // A claim is a key directly below the prefix that is attached to a lease. A key without a lease does not count, because
-// it would hold the lock for ever.
+// it would hold the lock for ever, unless it was a claim when it lost its lease.
 [[nodiscard]] bool is_claim(ByteView prefix, const keyspace::KeyValue& key);
 // Returns the owner of a native lock. Keys of nested names, such as `orders/42` below `orders`, play no part.
 [[nodiscard]] std::optional<keyspace::KeyValue> oldest_direct_claim(const keyspace::View& view, ByteView prefix);

@@ -77,6 +77,7 @@ void BreakCall::find_claim() {
   }
   const std::optional<keyspace::KeyValue> key = holder_of(view(), request_.name(), request_.token());
   const std::optional<keyspace::LeaseInfo> lease = key ? view().lease(key->lease) : std::nullopt;
+  if (key && !key->lease.is_set()) return fail_as_foreign();
   if (!key || !lease) return answer(outcome_.SerializeAsString());
   claim_ = owned_claim_of(view(), request_.name(), request_.token());
   if (!claim_) return fail_as_foreign();
@@ -139,8 +140,9 @@ bool BreakCall::check_may_end(LeaseId lease) {
 }
 
 void BreakCall::fail_as_foreign() {
-  fail(native_error(keyspace::GrpcCode::kFailedPrecondition, reason::kNameTaken,
-                    "the key with this token is not a claim, but a group's member or data with a lease"));
+  fail(native_error(
+      keyspace::GrpcCode::kFailedPrecondition, reason::kNameTaken,
+      "the key with this token is a group's member, data with a lease, or a claim that has left its lease"));
 }
 
 }  // namespace conclave::coordination

@@ -120,7 +120,7 @@ class RequestReleaseCall final : public NamedResourceCall<v1::RequestReleaseOfLo
     } else if (!claim_) {
       fail(native_error(
           GrpcCode::kFailedPrecondition, reason::kNotASession,
-          fmt::format("{} is a member of a group or data with a lease, and no claim of a lock", owner->key)));
+          fmt::format("{} is a group's member, data with a lease, or a claim that has left its lease", owner->key)));
     } else if (!claim_->is_session) {
       fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotASession,
                         fmt::format("{} is held by a client of etcd's recipe, which cannot be asked", claim_->key)));

@@ -24,7 +24,7 @@ struct ClaimInLine {
 std::vector<ClaimInLine> line_in_keyspace(const StateCheck& check, const std::string& name) {
   std::vector<ClaimInLine> line;
   check.for_each_key(claim_prefix(name), [&](ByteView rest, const keyspace::KeyValue& key) {
-    if (!key.lease.is_set() || rest.empty() || rest.find('/') != ByteView::npos) return;
+    if (!key.is_in_line() || rest.empty() || rest.find('/') != ByteView::npos) return;
     line.push_back({.claim = {.create = key.create, .key = std::string(key.key)},
                     .holder_limit = holder_limit_of(check.view(), key),
                     .is_at_or_behind_overwritten = key.version > 1});

@@ -117,15 +117,16 @@ void HolderScan::add(const keyspace::View& view, const OwnedScan::Entry& entry) 
     const uint32_t delay_ms = pool_settings(view, entry.name()).value_or(v1::PoolSettings()).delay_ms();
     longest_pool_delay_ = std::max<Duration>(longest_pool_delay_, std::chrono::milliseconds(delay_ms));
   }
-  if (!entry.lease.is_set()) return;
+  if (!entry.lease.is_set() && !entry.is_moved_claim) return;
   const int64_t ttl_ms = view.lease(entry.lease).value_or(keyspace::LeaseInfo()).ttl_ms;
   const int64_t lock_delay_ms = entry.kind == kUsersKind ? claim_record_of(view, entry.key).lock_delay_ms : 0;
   const bool is_longest = ttl_ms + lock_delay_ms > longest_wait_ms_;
   if (is_longest) longest_wait_ms_ = ttl_ms + lock_delay_ms;
   if (holders_.size() == kListedHoldersMax && !holders_.contains(entry.lease)) {
     has_more_ = true;
-    if (!is_longest) return;
-    holders_.erase(holders_.begin());
+    // A claim without a lease never expires, so it is always listed.
+    if (!is_longest && entry.lease.is_set()) return;
+    holders_.erase(std::ranges::find_if(holders_, [](const auto& each) { return each.first.is_set(); }));
   }
   const auto [found, is_new] = holders_.try_emplace(entry.lease);
   v1::Holder& holder = found->second;

@@ -48,6 +48,7 @@ class OwnedScan {
     LeaseId lease;
     Revision create;  // zero for a record
     Revision mod;
+    bool is_moved_claim = false;
 
     // Returns the key without its kind, and without the task, item or session behind a zero byte.
     [[nodiscard]] ByteView name() const {
@@ -94,7 +95,8 @@ class OwnedScan {
                           .value = key.value,
                           .lease = key.lease,
                           .create = key.create,
-                          .mod = key.mod});
+                          .mod = key.mod,
+                          .is_moved_claim = key.is_moved_claim});
           });
       if (!next) next = rest;
     }

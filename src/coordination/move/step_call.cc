@@ -19,6 +19,7 @@
 #include "coordination/schedule/schedule_records.h"
 #include "coordination/timer/timers.h"
 #include "keyspace/common/digest.h"
+#include "keyspace/tables/moved_claim_record.h"
 
 namespace conclave::coordination {
 namespace {
@@ -34,7 +35,9 @@ std::string delay_timer_key(std::string_view name) {
 // The users' keys come last, or the names of unique tasks would be remembered as done.
 std::vector<keyspace::OwnedRange> ranges_to_delete(const Namespace& space) {
   std::vector<keyspace::OwnedRange> ranges = keyspace::ranges_of(space);
-  std::erase_if(ranges, [](const auto& range) { return range.kind == keyspace::kOwnerRecordPrefix; });
+  std::erase_if(ranges, [](const auto& range) {
+    return range.kind == keyspace::kOwnerRecordPrefix || range.kind == keyspace::kMovedClaimRecordPrefix;
+  });
   std::ranges::stable_sort(ranges, {},
                            [](const auto& range) { return std::pair(range.kind.empty(), range.has_records); });
   return ranges;

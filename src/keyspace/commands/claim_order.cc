@@ -3,19 +3,18 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
+#include <utility>
 
 #include <fmt/format.h>
 
 #include "base/claim_name.h"
+#include "base/holder_limit.h"
+#include "keyspace/tables/clearance.h"
 #include "keyspace/tables/feature_record.h"
+#include "keyspace/tables/moved_claim_record.h"
 
 namespace conclave::keyspace {
 namespace {
-
-bool are_claims_protected(const Tables& tables) {
-  constexpr uint64_t kFeatureLevel = 10;
-  return feature_level_in(tables.visible_record(kFeatureLevelRecordKey)) >= kFeatureLevel;
-}
 
 bool is_claim_of_session(const Tables& tables, ByteView key, int64_t lease) {
   if (is_named_after_lease(key, LeaseId(lease)))
@@ -28,26 +27,8 @@ ByteView parent_of(ByteView key) {
   return key.substr(0, key.rfind('/') + 1);
 }
 
-// A service's registration may be named after its lease too, and must follow etcd's rules. Unlike a lock's claim it has
-// a value, and unlike an election's it has no session in its line.
-bool is_claim_of_recipe(const Store& store, const Tables& tables, ByteView key, const Version& version) {
-  constexpr size_t kClaimsReadMax = 64;
-  const bool is_named = is_named_after_lease(key, LeaseId(version.lease()));
-  if (is_named && version.value().empty()) return true;
-  // A leader that has resumed its election is on another lease than its key names.
-  const ByteView prefix = parent_of(key);
-  if (!is_named && (version.version == 1 || store.tree().leased_children_totals(prefix).oldest != version.create))
-    return false;
-  return std::ranges::any_of(store.tree().oldest_leased_children(prefix, kClaimsReadMax), [&](const Key* other) {
-    return is_claim_of_session(tables, other->bytes(), other->head->lease());
-  });
-}
-
-// The claim of a shared lock has a zero byte and the number of holders as its value.
-bool is_holder_limit(ByteView value) {
-  constexpr size_t kBytesMax = 11;
-  return value.size() > 1 && value.size() <= kBytesMax && value.front() == '\0' &&
-         value.find_first_not_of("0123456789", 1) == ByteView::npos;
+bool is_known_as_claim(const Version& version) {
+  return version.is_moved_claim() || is_named_after_lease(version.key->bytes(), LeaseId(version.lease()));
 }
 
 bool could_end_in_lease_id(ByteView key) {
@@ -59,12 +40,30 @@ bool could_end_in_lease_id(ByteView key) {
   return !id.empty() && !id.starts_with('0') && id.find_first_not_of("-0123456789abcdef") == ByteView::npos;
 }
 
+// An etcd leader that resumed its election before the upgrade has no record. In doubt, its key counts as a claim.
+bool may_have_moved_unrecorded(const Store& store, const Tables& tables, const Version& version) {
+  const ByteView key = version.key->bytes();
+  if (version.version == 1 || version.lease() == 0 || !could_end_in_lease_id(key)) return false;
+  const Record* const since = tables.visible_record(kMovedClaimsSinceRecordKey);
+  if (since == nullptr || std::cmp_greater(version.create, decode_number_record(since->value))) return false;
+  const KeyTree::SubtreeTotals line = store.tree().leased_children_totals(parent_of(key));
+  return line.live_keys == 0 || version.create <= line.oldest;
+}
+
+bool may_be_claim(const Store& store, const Tables& tables, const Version& version) {
+  return is_known_as_claim(version) || may_have_moved_unrecorded(store, tables, version);
+}
+
 }  // namespace
+
+bool are_claims_protected(const Tables& tables) {
+  return feature_level_in(tables.visible_record(kFeatureLevelRecordKey)) >= kClaimsFeatureLevel;
+}
 
 bool jumps_line_of_claims(const Store& store, const Tables& tables, const PutRequest& put) {
   if (put.lease == 0) return false;
   const Version* const old = store.live_version(put.key);
-  if (old == nullptr || old->lease() != 0) return false;
+  if (old == nullptr || old->is_in_line()) return false;
   const ByteView prefix = parent_of(put.key);
   if (prefix.empty() || prefix == put.key || !are_claims_protected(tables)) return false;
   if (store.tree().leased_children_totals(prefix).newest < old->create) return false;
@@ -76,14 +75,30 @@ bool alters_claim(const Store& store, const Tables& tables, const PutRequest& pu
   // Looking at the name first spares most puts a second search of the tree.
   if (!could_end_in_lease_id(put.key)) return false;
   const Version* const old = store.live_version(put.key);
-  if (old == nullptr || old->lease() == 0) return false;
+  if (old == nullptr || !old->is_in_line()) return false;
   const int64_t lease = put.ignore_lease ? old->lease() : put.lease;
-  const bool changes_limit =
-      !put.ignore_value && (is_holder_limit(old->value()) || is_holder_limit(put.value)) && put.value != old->value();
+  const bool changes_limit = !put.ignore_value && parse_holder_limit(put.value) != parse_holder_limit(old->value());
   if ((lease == old->lease() && !changes_limit) || !are_claims_protected(tables)) return false;
-  if (is_claim_of_session(tables, put.key, old->lease())) return true;
-  // etcd's recipe resumes an election by moving its claim to a new lease.
-  return (lease == 0 || changes_limit) && is_claim_of_recipe(store, tables, put.key, *old);
+  return is_claim_of_session(tables, put.key, old->lease()) || (changes_limit && may_be_claim(store, tables, *old));
+}
+
+bool has_left_named_lease(const Store& store, const Tables& tables, const Version& written) {
+  if (written.version == 1 || written.is_moved_claim() || written.lease() == written.previous->lease()) return false;
+  return may_be_claim(store, tables, *written.previous) && are_claims_protected(tables);
+}
+
+const Version* key_taken_for_claim(const Store& store, const Tables& tables, const ParsedTxn& txn) {
+  const TxnNode& root = txn.txns.front();
+  if (root.compares.size() != 1 || root.success.size() == 0) return nullptr;
+  const Operation& first = txn.operations[root.success.begin];
+  if (first.kind != OperationKind::kPut) return nullptr;
+  const PutRequest& put = txn.puts[first.at];
+  const Compare& compare = txn.compares[root.compares.begin];
+  const bool requires_absence = compare.key == put.key && compare.target == CompareTarget::kCreate &&
+                                compare.result == CompareResult::kEqual && compare.expected_number() == 0;
+  if (!requires_absence || !is_named_after_lease(put.key, LeaseId(put.lease))) return nullptr;
+  const Version* const found = store.live_version(put.key);
+  return found != nullptr && !is_known_as_claim(*found) && are_claims_protected(tables) ? found : nullptr;
 }
 
 }  // namespace conclave::keyspace

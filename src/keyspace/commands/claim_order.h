@@ -1,4 +1,4 @@
-// Keeps a user's put from changing who holds a lock.
+// Keeps a user's put from changing who holds a lock. Below feature level 10, these functions find nothing.
 #pragma once
 
 #include "keyspace/common/requests.h"
@@ -7,14 +7,22 @@
 
 namespace conclave::keyspace {
 
+[[nodiscard]] bool are_claims_protected(const Tables& tables);
+
 // Returns whether the put gives a lease to an existing key, which would then stand in a line that a session heads, and
-// not at its end. A holder behind it would pass for a waiter, whose claim may be deleted. Below feature level 10 the
-// answer is always no.
+// not at its end. A holder behind it would pass for a waiter, whose claim may be deleted.
 [[nodiscard]] bool jumps_line_of_claims(const Store& store, const Tables& tables, const PutRequest& put);
 
-// Returns whether the put takes a claim off its lease, or changes how many may hold beside it. The lock could pass on
-// while the key keeps its create revision, so the guards of both holders would hold. Below feature level 10 the answer
-// is always no.
+// Returns whether the put takes a session's claim off its lease, or changes how many may hold beside any claim.
 [[nodiscard]] bool alters_claim(const Store& store, const Tables& tables, const PutRequest& put);
+
+// Returns whether this put is the first to take its key off the lease that the key is named after. It cannot be
+// refused, because etcd's recipe resumes an election that way, and a service's registration looks the same. The key
+// must stay in line: it keeps its create revision, which is all that its holder's guard compares.
+[[nodiscard]] bool has_left_named_lease(const Store& store, const Tables& tables, const Version& written);
+
+// etcd's recipes create their claim unless its key exists, and otherwise take that key for their claim. Given a
+// transaction whose compare has failed, returns such a key if it was no claim so far.
+[[nodiscard]] const Version* key_taken_for_claim(const Store& store, const Tables& tables, const ParsedTxn& txn);
 
 }  // namespace conclave::keyspace

@@ -9,6 +9,8 @@
 #include "keyspace/commands/validate.h"
 #include "keyspace/common/wire.h"
 #include "keyspace/tables/clearance.h"
+#include "keyspace/tables/feature_record.h"
+#include "keyspace/tables/moved_claim_record.h"
 
 namespace conclave::keyspace {
 namespace {
@@ -224,6 +226,7 @@ bool Execution::run(uint32_t& units) {
       case Stage::kCheck: {
         ErrorId error = ErrorId::kNone;
         if (!check(units, error)) return false;
+        if (error == ErrorId::kNone) error = adopt_key_as_claim();
         if (error != ErrorId::kNone) {
           finish(error);
           break;
@@ -285,6 +288,7 @@ void Execution::publish() {
     const InternalOperation& operation = internal_command_.operations[at];
     std::string key(operation.key);
     bool deleted = operation.kind == InternalOperation::Kind::kRecordDelete;
+    const bool may_protect_claims = operation.key == kFeatureLevelRecordKey && !are_claims_protected(tables_);
     if (deleted) {
       tables_.erase_record(operation.key);
     } else if (operation.kind == InternalOperation::Kind::kRecordPutWithRevision) {
@@ -295,6 +299,12 @@ void Execution::publish() {
       tables_.put_record(operation.key, operation.value, operation.lease, reply_.index);
     }
     effects_.records.push_back({std::move(key), deleted});
+    // This is no operation of the command, because a server of any release must be able to read that one and stop.
+    if (may_protect_claims && are_claims_protected(tables_) && !tables_.leases().empty()) {
+      const auto revision = static_cast<uint64_t>(store_.written_revision());
+      tables_.put_record(kMovedClaimsSinceRecordKey, encode_number_record(revision), {}, reply_.index);
+      effects_.records.push_back({.key = std::string(kMovedClaimsSinceRecordKey)});
+    }
   }
   if (header_.session.is_set()) {
     Session* session = tables_.session(header_.session);
@@ -383,6 +393,17 @@ ErrorId Execution::check_put(const PutRequest& put) const {
   if (alters_claim(store_, tables_, put)) return ErrorId::kPutWouldAlterClaim;
   const bool needs_key = put.ignore_value || put.ignore_lease;
   return needs_key && store_.live_version(put.key) == nullptr ? ErrorId::kKeyNotFound : ErrorId::kNone;
+}
+
+// It comes after all other checks, because it may write a record.
+ErrorId Execution::adopt_key_as_claim() {
+  if (body_kind_ != BodyKind::kTxn || condition_evaluator_.succeeded(0)) return ErrorId::kNone;
+  const Version* const found = key_taken_for_claim(store_, tables_, parsed_txn_);
+  if (found == nullptr) return ErrorId::kNone;
+  // Newer claims may have been granted past it.
+  if (!found->is_in_line()) return ErrorId::kKeyIsNoClaim;
+  record_moved_claim(found->key->bytes());
+  return ErrorId::kNone;
 }
 
 ErrorId Execution::check_range(const RangeRequest& range) const {
@@ -556,12 +577,21 @@ void Execution::put(const PutRequest& put) {
 // Attaches a key to its new lease. The old lease keeps the key until the command is published, because readers still
 // see it there.
 void Execution::attach_to_lease(const Version* version) {
+  // In a lock delay the old lease ends with this command, and the claim is known by its timer.
+  if (has_left_named_lease(store_, tables_, *version) && lease_exists(LeaseId(version->previous->lease())))
+    record_moved_claim(version->key->bytes());
   int64_t lease = version->lease();
   if (lease == 0) return;
   if (version->previous != nullptr && version->previous->lease() == lease) return;  // already attached
   Lease* holder = tables_.lease(LeaseId(lease));
   ASSERT(holder != nullptr);
   holder->keys.insert(version->key);
+}
+
+void Execution::record_moved_claim(ByteView key) {
+  store_.mark_moved_claim(key);
+  effects_.records.push_back({.key = moved_claim_record_key(key)});
+  tables_.put_record(effects_.records.back().key, {}, {}, reply_.index);
 }
 
 bool Execution::delete_range(const KeyRange& range, bool prev_kv, uint32_t& units) {
@@ -676,6 +706,10 @@ bool Execution::clean_keys(uint32_t& units) {
     if (before != nullptr && before->lease() != 0 && event->key->head->lease() != before->lease()) {
       Lease* lease = tables_.lease(LeaseId(before->lease()));
       if (lease != nullptr) lease->keys.erase(event->key);
+    }
+    if (before != nullptr && before->is_moved_claim() && !event->key->head->is_moved_claim()) {
+      effects_.records.push_back({.key = moved_claim_record_key(event->key->bytes()), .deleted = true});
+      tables_.erase_record(effects_.records.back().key);
     }
     if (Namespaces& namespaces = tables_.namespaces(); !namespaces.empty()) {
       const ByteView key = event->key->bytes();

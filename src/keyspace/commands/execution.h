@@ -101,6 +101,7 @@ class Execution {
   [[nodiscard]] bool check(uint32_t& units, ErrorId& error);
   [[nodiscard]] ErrorId check_operation(const Operation& operation) const;
   [[nodiscard]] ErrorId check_put(const PutRequest& put) const;
+  [[nodiscard]] ErrorId adopt_key_as_claim();
   [[nodiscard]] ErrorId check_range(const RangeRequest& range) const;
   [[nodiscard]] ErrorId check_internal(const InternalOperation& operation);
   [[nodiscard]] bool lease_exists(LeaseId id) const;
@@ -114,6 +115,7 @@ class Execution {
   [[nodiscard]] bool revoke(LeaseId id, uint32_t& units);
   void put(const PutRequest& put);
   void attach_to_lease(const Version* version);
+  void record_moved_claim(ByteView key);
   void open_txn_frame(uint32_t txn);
   void close_txn_frame();
   void append_nested_response_header();

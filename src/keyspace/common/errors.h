@@ -138,7 +138,9 @@ enum class GrpcCode : uint8_t {
   X(kKeyWouldTakeLock, kFailedPrecondition,                                                                        \
     "with a lease, this key would displace the holder of the lock or election above it; delete the key first")     \
   X(kPutWouldAlterClaim, kFailedPrecondition,                                                                      \
-    "this key is a claim on a lock or election, so a put must keep its lease, and the value of a shared lock")
+    "this key is a claim on a lock or election, so a put must keep its lease, and the value of a shared lock")     \
+  X(kKeyIsNoClaim, kFailedPrecondition,                                                                            \
+    "the key that this lease would claim exists without a lease, so it holds no lock or election; delete it first")
 
 enum class ErrorId : uint8_t {
 #define X(identifier, code, text) identifier,

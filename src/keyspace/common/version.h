@@ -13,7 +13,7 @@ namespace conclave::keyspace {
 struct Key;
 
 // A value or tombstone written to one key by one revision. It is immutable except for the link to the previous version,
-// which compaction clears.
+// which compaction clears, and for kMovedClaimFlag.
 struct Version {
   int64_t mod;      // the revision that wrote this version
   int64_t create;   // the revision that last created the key; 0 for a tombstone
@@ -21,14 +21,19 @@ struct Version {
   Version* previous;
   Key* key;
   uint32_t value_size;
-  uint32_t sub_revision_and_flags;  // the event's index within its revision, with two flags in the top bits
+  uint32_t sub_revision_and_flags;  // the event's index within its revision, with three flags in the top bits
   // The struct is followed by an 8-byte lease id if kHasLeaseFlag is set, and then by the value.
 
   static constexpr uint32_t kTombstoneFlag = uint32_t{1} << 31;
   static constexpr uint32_t kHasLeaseFlag = uint32_t{1} << 30;
-  static constexpr uint32_t kSubRevisionMax = kHasLeaseFlag - 1;
+  // Caches that the key has a record (tables/moved_claim_record.h). It is in neither snapshots nor digests.
+  static constexpr uint32_t kMovedClaimFlag = uint32_t{1} << 29;
+  static constexpr uint32_t kSubRevisionMax = kMovedClaimFlag - 1;
 
   [[nodiscard]] bool is_tombstone() const { return (sub_revision_and_flags & kTombstoneFlag) != 0; }
+  [[nodiscard]] bool is_moved_claim() const { return (sub_revision_and_flags & kMovedClaimFlag) != 0; }
+  // Returns whether the key has a place in the line of the lock or election directly above it.
+  [[nodiscard]] bool is_in_line() const { return (sub_revision_and_flags & (kHasLeaseFlag | kMovedClaimFlag)) != 0; }
   [[nodiscard]] uint32_t sub_revision() const { return sub_revision_and_flags & kSubRevisionMax; }
   [[nodiscard]] int64_t lease() const {
     if ((sub_revision_and_flags & kHasLeaseFlag) == 0) return 0;

@@ -629,7 +629,7 @@ bool KeyTree::check_subtree(const void* node, uint32_t height, const ByteView* l
       if (i > 0 && leaf->bytes(i - 1) >= leaf->bytes(i)) return false;
       const Version* head = leaf->keys[i]->head;
       if (leaf->create_revisions[i] != (head->is_tombstone() ? 0 : head->create)) return false;
-      if (leaf->lease_depths[i] != (head->lease() == 0 ? kNotLeased : depth_of(leaf->bytes(i)))) return false;
+      if (leaf->lease_depths[i] != (head->is_in_line() ? depth_of(leaf->bytes(i)) : kNotLeased)) return false;
     }
     return true;
   }

@@ -103,6 +103,7 @@ class KeyTree {
   // Updates the create revision of the key at `path`. Pass 0 when the key is deleted.
   void set_create_revision(const Path& path, int64_t create);
   // Records whether the live key at `path` has a lease. It must lose it before its create revision changes.
+  // A moved claim counts as leased even without one.
   static void set_leased(const Path& path, bool is_leased);
   // Removes the key at `path`, whose create revision must be 0.
   void erase(Path& path);

@@ -113,7 +113,8 @@ Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, 
   } else if (!live_keys) {
     tree_.set_create_revision(path, revision);
   }
-  if (lease != 0 || (live_keys && before->lease() != 0)) KeyTree::set_leased(path, lease != 0);
+  if (live_keys && before->is_moved_claim()) version->sub_revision_and_flags |= Version::kMovedClaimFlag;
+  if (lease != 0 || (live_keys && before->lease() != 0)) KeyTree::set_leased(path, version->is_in_line());
   if (live_keys) {
     live_digest_ -= hash_version(before);
     history_bytes_ += before->allocated_bytes();
@@ -125,6 +126,12 @@ Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, 
   events_.push_back(version);
   event_digest_ = mix(event_digest_, hash);
   return version;
+}
+
+void Store::mark_moved_claim(ByteView key) {
+  tree_.find(key, scratch_path_);
+  scratch_path_.key()->head->sub_revision_and_flags |= Version::kMovedClaimFlag;
+  KeyTree::set_leased(scratch_path_, true);
 }
 
 Version* Store::delete_key(const KeyTree::Path& path, int64_t revision) {
@@ -144,7 +151,7 @@ Version* Store::delete_key(const KeyTree::Path& path, int64_t revision) {
   live_digest_ -= hash_version(before);
   history_bytes_ += before->allocated_bytes() + version->allocated_bytes();
   live_bytes_ -= live_size(before);
-  if (before->lease() != 0) KeyTree::set_leased(path, false);
+  if (before->is_in_line()) KeyTree::set_leased(path, false);
   tree_.set_create_revision(path, 0);
   append_to_event_log(version);
   return version;

@@ -41,6 +41,8 @@ class Store {
   Version* put(ByteView key, ByteView value, int64_t lease, int64_t revision);
   // Like put(), but keeps the key's current value (etcd's ignore_value).
   Version* put_keeping_value(ByteView key, int64_t lease, int64_t revision);
+  // Keeps the key, which must be live, in its line until it is deleted.
+  void mark_moved_claim(ByteView key);
   // Writes a tombstone for the key at `path`, which must be live.
   Version* delete_key(const KeyTree::Path& path, int64_t revision);
   // Makes all writes visible. Revisions without events are allowed.

@@ -11,6 +11,8 @@
 namespace conclave::keyspace {
 
 inline constexpr std::string_view kFeatureLevelRecordKey = "feature-level";
+// From this level on, no put changes who holds a lock (commands/claim_order.h).
+inline constexpr uint64_t kClaimsFeatureLevel = 10;
 
 // Without a record the level is 1. Returns nullopt if a newer build wrote an unreadable one.
 [[nodiscard]] inline std::optional<uint64_t> feature_level_in(const Record* record) {

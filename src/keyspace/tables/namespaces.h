@@ -51,23 +51,25 @@ inline constexpr auto kOwnedKeyKinds =
                               {.start = kPoolKeyPrefix},
                               {.start = kQueueKeyPrefix},
                               {.start = kScheduleKeyPrefix}});
-inline constexpr auto kOwnedRecordKinds = std::to_array<OwnedKind>({{.start = "balance/"},
-                                                                    {.start = "candidate/"},
-                                                                    {.start = "claim/", .is_followed_by_key = true},
-                                                                    {.start = "decided/"},
-                                                                    {.start = "drain/"},
-                                                                    {.start = "failing/"},
-                                                                    {.start = "later/"},
-                                                                    {.start = "request/", .is_followed_by_key = true},
-                                                                    {.start = kScheduleProgressKind},
-                                                                    {.start = "task/"},
-                                                                    {.start = "timer/done/"},
-                                                                    {.start = "timer/drain/"},
-                                                                    {.start = "timer/item/"},
-                                                                    {.start = "timer/task/"},
-                                                                    {.start = "unique/"},
-                                                                    {.start = "weight/"},
-                                                                    {.start = "worker/"}});
+inline constexpr auto kOwnedRecordKinds =
+    std::to_array<OwnedKind>({{.start = "balance/"},
+                              {.start = "candidate/"},
+                              {.start = "claim/", .is_followed_by_key = true},
+                              {.start = "decided/"},
+                              {.start = "drain/"},
+                              {.start = "failing/"},
+                              {.start = "later/"},
+                              {.start = "moved-claim/", .is_followed_by_key = true},
+                              {.start = "request/", .is_followed_by_key = true},
+                              {.start = kScheduleProgressKind},
+                              {.start = "task/"},
+                              {.start = "timer/done/"},
+                              {.start = "timer/drain/"},
+                              {.start = "timer/item/"},
+                              {.start = "timer/task/"},
+                              {.start = "unique/"},
+                              {.start = "weight/"},
+                              {.start = "worker/"}});
 
 // For the name "team", the keys beside NAME/ lie outside the prefix "team/", so its namespace also owns the *side
 // prefixes* "team.dead/" and so on.

@@ -30,7 +30,8 @@ namespace conclave::node {
 //   9: the weights of a pool's items, its pace, drains that outlast a session, and records of failing workers;
 //      permits that no timer ends
 //  10: guards on the leased keys directly below a name; claims are granted behind any number of older keys; records
-//      that keep a lease from being renewed; marks of workers that are away; postponed tasks, and losses in company
+//      that keep a lease from being renewed; marks of workers that are away; postponed tasks, and losses in company;
+//      records of claims that have left their lease
 inline constexpr uint64_t kFeatureLevelMax = 10;
 
 using keyspace::kFeatureLevelRecordKey;
