@@ -5,20 +5,17 @@
 #include <fmt/format.h>
 
 #include "base/claim_name.h"
+#include "base/moved_claim_note.h"
 #include "text/plural.h"
 #include "text/quoting.h"
 
 namespace conclave::diagnosis {
 namespace {
 
-// Release 0.4 reports a user's key without a lease as the owner too, but gives it no note.
-bool has_lost_lease(const v1::LockClaim& claim) {
-  return claim.lease() == 0 && !claim.note().empty();
-}
-
 std::string describe_key_in_line(const v1::LockClaim& claim) {
-  return fmt::format("the key '{}', which {}", claim.key(),
-                     has_lost_lease(claim) ? "has lost its lease" : "is not a claim");
+  if (claim.note() != kMovedClaimNote) return fmt::format("the key '{}', which is not a claim", claim.key());
+  return fmt::format("the claim '{}', which {}", claim.key(),
+                     claim.lease() == 0 ? "has lost its lease and never expires" : "has moved to another lease");
 }
 
 }  // namespace
@@ -32,10 +29,9 @@ std::string describe_foreign_key(const std::string& name, const v1::LockClaim& o
 }
 
 std::string advice_on_foreign_key(const v1::LockClaim& owner) {
-  if (has_lost_lease(owner)) {
-    return fmt::format(
-        "An etcd client may still hold it, and it never expires. Once that client has stopped: `conclave kv del {}`.",
-        quote_final_argument(owner.key()));
+  if (owner.note() == kMovedClaimNote) {
+    return fmt::format("An etcd client may still hold it. Once that client has stopped: `conclave kv del {}`.",
+                       quote_final_argument(owner.key()));
   }
   if (owner.lease() == 0)
     return "Release 0.4 finds no claim behind 4,096 older keys. Upgrade the servers, or use another name.";

@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include "base/moved_claim_note.h"
 #include "diagnosis/examination.h"
 
 namespace conclave::diagnosis {
@@ -66,7 +67,7 @@ TEST(LockProblems, AClaimWithoutALeaseIsDeletedOnlyOnceItsClientHasStopped) {
   v1::LockDescription lock = described({.name = "orders", .holders = {1}, .waiters = {2}, .waited_ms = 1});
   lock.mutable_owner()->set_key("orders/1");
   lock.mutable_owner()->set_lease(0);
-  lock.mutable_owner()->set_note("it never expires");
+  lock.mutable_owner()->set_note(std::string(kMovedClaimNote));
   const Problems problems = lock_problems({ContendedLock(lock)}, kLongWaitMs);
   ASSERT_EQ(summary(problems), Texts{"lock_blocked orders"});
   EXPECT_TRUE(problems[0].finding().what_to_do().contains("has stopped: `conclave kv del orders/1`"));

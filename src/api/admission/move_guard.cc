@@ -4,6 +4,7 @@
 #include <span>
 #include <vector>
 
+#include "base/claim_name.h"
 #include "keyspace/commands/purpose.h"
 
 namespace conclave::api {
@@ -27,6 +28,16 @@ class WriteWalk {
   void put(ByteView key, bool has_lease) {
     const Namespace* const space = namespaces_.of_key(key);
     write(space, is_guarded_in(space) && (!has_lease || std::ranges::find(claims_, key) != claims_.end()));
+  }
+
+  void put(const keyspace::PutRequest& request) {
+    put(request.key, request.lease != 0);
+    const Namespace* const space = namespaces_.of_key(request.key);
+    if (request.lease != 0 || request.ignore_lease || space == nullptr || !space->move.is_draining()) return;
+    // A claim without a lease would hold up the move for ever.
+    const keyspace::Version* const head = keyspace_.store().live_version(request.key);
+    if (head != nullptr && (head->is_moved_claim() || is_named_after_lease(request.key, LeaseId(head->lease()))))
+      write(space, false);
   }
 
   void erase(const KeyRange& range) {
@@ -98,7 +109,7 @@ class WriteWalk {
   }
   void branch(const keyspace::ParsedTxn& program, const keyspace::IndexRange& chosen) {  // NOLINT(misc-no-recursion)
     for (const auto [kind, at] : std::span(program.operations).subspan(chosen.begin, chosen.size())) {
-      if (kind == keyspace::OperationKind::kPut) put(program.puts[at].key, program.puts[at].lease != 0);
+      if (kind == keyspace::OperationKind::kPut) put(program.puts[at]);
       if (kind == keyspace::OperationKind::kTxn) transaction(program, program.txns[at]);
       if (kind == keyspace::OperationKind::kDelete)
         erase(KeyRange::of(program.deletes[at].key, program.deletes[at].range_end));
@@ -115,7 +126,7 @@ class WriteWalk {
 
 const Namespace* move_against(const keyspace::Keyspace& keyspace, const keyspace::PutRequest& put) {
   WriteWalk walk(keyspace);
-  walk.put(put.key, put.lease != 0);
+  walk.put(put);
   return walk.contradicted();
 }
 

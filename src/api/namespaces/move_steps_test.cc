@@ -135,6 +135,8 @@ TEST_F(MoveStepsTest, WhileItDrainsOnlyHoldersWrite) {
     EXPECT_EQ(outcome(user, kTxn, guarded("a/l/1", token, "failure " + put)), testing::kDenied);
     EXPECT_EQ(outcome(user, kTxn, guarded("a/l/1", token, "success { request_put { key: 'a/m/1' lease: 1 } }")),
               testing::kDenied);
+    EXPECT_EQ(outcome(user, kTxn, guarded("a/l/1", token, "success { request_put { key: 'a/l/1' } }")),
+              testing::kDenied);
     EXPECT_EQ(reason(user, kPoolsCreate, "name: 'a/p'"), "NAMESPACE_CLOSED");
     EXPECT_EQ(outcome(user, kTxn, guarded("a/l/1", token, "success " + put)), "OK");
     EXPECT_EQ(outcome(user, kRange, "key: 'a/k'"), "OK");

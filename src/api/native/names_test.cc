@@ -172,7 +172,9 @@ TEST_F(NamesTest, AnEtcdWaiterWithoutALeaseKeepsItsPlaceAndIsNotBroken) {
   send(2, "resign { " + claim() + "}");
   cluster.advance(4s);
   EXPECT_EQ(owner().key(), "a/7") << "its guard outlasts its old lease";
-  EXPECT_TRUE(owner().note().contains("never expires"));
+  EXPECT_EQ(owner().note(), "a put changed its lease");
+  EXPECT_EQ(call<v1::ListLocks>("Locks/List", "only_waited_for: true")->answer<v1::LockList>().locks_size(), 1);
+  EXPECT_TRUE(call<v1::ForceReleaseLock>("Locks/ForceRelease", claim())->outcome().contains("NAME_TAKEN"));
   EXPECT_TRUE(call<v1::BreakLock>("Locks/Break", claim())->outcome().contains("NAME_TAKEN"));
   erase("a/7");
   EXPECT_EQ(leader(), 3);
@@ -198,6 +200,21 @@ TEST_F(NamesTest, EtcdsRecipeTakesAnExistingKeyForItsClaimOnlyIfItIsInLine) {
   cluster.put("a/7", "");
   EXPECT_EQ(send(2, "acquire { names: 'a' try: true }"), "WOULD_BLOCK");
   EXPECT_EQ(lock(), "OK");
+}
+
+TEST_F(NamesTest, APlainKeyInThePlaceOfAClaimStopsEveryRecipeButNoUpsert) {
+  cluster.put("a/2", "saved after the release");
+  EXPECT_EQ(send(2, "acquire { names: 'b' names: 'a' }"), "NAME_TAKEN");
+  EXPECT_EQ(send(2, "campaign { name: 'a' }"), "NAME_TAKEN");
+  const std::string put_claim = "{ request_put { key: 'a/2' lease: 2 } }";
+  const auto put_if_zero = [&](const char* target, const std::string& failure) {
+    const std::string txn =
+        fmt::format("compare {{ key: 'a/2' target: {} }} success {} {}", target, put_claim, failure);
+    return cluster.call("/etcdserverpb.KV/Txn", parse<etcdserverpb::TxnRequest>(txn))->outcome();
+  };
+  for (const char* target : {"CREATE", "MOD", "VERSION"})
+    EXPECT_TRUE(put_if_zero(target, "").contains("delete it first")) << target;
+  EXPECT_EQ(put_if_zero("CREATE", "failure " + put_claim), "OK");
 }
 
 TEST_F(NamesTest, DataLeavesTheLineWithItsLease) {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/moved_claim_note.h"
 #include "coordination/claims/claim_level.h"
 #include "coordination/claims/shared_lock_queue.h"
 #include "coordination/common/recipe.h"
@@ -97,7 +98,7 @@ v1::LockClaim lock_claim_of(const View& view, const KeyValue& claim) {
   out.set_token(claim.create.value());
   out.set_lease(claim.lease.value());
   const ClaimRecord record = claim_record_of(view, claim.key);
-  out.set_note(claim.lease.is_set() ? record.note : "a put took its lease away, so it never expires");
+  out.set_note(claim.is_moved_claim && !is_on_original_lease(claim) ? std::string(kMovedClaimNote) : record.note);
   out.set_lock_delay_ms(record.lock_delay_ms);
   if (const uint32_t at_once = holder_limit_of(view, claim); at_once > 1) out.set_at_once(at_once);
   if (const keyspace::Session* session = session_of(view, claim.key)) {

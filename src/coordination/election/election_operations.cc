@@ -51,9 +51,9 @@ Outcome CampaignOperation::on_applied(const OperationContext& context, bool) {
   return track_claims(backend_, claims_, context, ClaimKind::kElection);
 }
 
-Outcome CampaignOperation::on_guard_failed(const OperationContext&, uint64_t guard) {
+Outcome CampaignOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
   if (guard > 1) return kNameOfGroup;
-  return Refusal{kAlreadyExists, reason::kAlreadyHeld, "the session has a claim on that name"};
+  return refuse_second_claim(backend_.view(), context.names.front(), context.session);
 }
 
 // ---- Proclaim ----

@@ -27,6 +27,10 @@ bool has_room_for_claim(v1::SessionDescription& session) {
   return !session.more_claims();
 }
 
+bool has_lost_lease(const KeyValue& key) {
+  return key.is_moved_claim && !key.lease.is_set();
+}
+
 // The oldest claim may only seem to hold the lock. Its note then says why.
 v1::LockClaim describe_owner(const View& view, ByteView name, const KeyValue& key) {
   v1::LockClaim owner = lock_claim_of(view, key);
@@ -176,7 +180,7 @@ bool NameScan::step(const View& view, size_t keys_max) {
     const ByteView name = name_of(key.key);
     if (name <= options_.after || !name.starts_with(options_.prefix) || lease_id_in_key(key.key) == 0) return true;
     const Record* found = view.system_record(claim_record_key(key.key));
-    if (found == nullptr && !is_on_original_lease(key)) return true;
+    if (found == nullptr && !is_on_original_lease(key) && !has_lost_lease(key)) return true;
     ClaimRecord record;
     const bool elects = found != nullptr && decode(found->value, record) && record.kind == ClaimKind::kElection;
     if (elects != (options_.name_kind == NameKind::kElections) || validate_name(name)) return true;
@@ -253,6 +257,9 @@ v1::LockDescription describe_lock(const View& view, const NameScan::FoundName& n
   out.set_holding(static_cast<int64_t>(holders.size()));
   // The name's count includes neither a foreign key nor a claim in its lock delay.
   out.set_waiting(std::max<int64_t>(0, name.claims - std::ranges::count_if(holders, is_on_original_lease)));
+  // Behind a claim that never expires, an election's candidates count too.
+  if (!holders.empty() && has_lost_lease(holders.front()))
+    out.set_waiting(view.count_leased_children(claim_prefix(name.name)) - out.holding());
   return out;
 }
 

@@ -177,7 +177,14 @@ class ForceReleaseCall final : public NamedResourceCall<v1::ForceReleaseLock> {
   bool run_step(uint32_t&) override {
     claim_ = owned_claim_of(view(), request().name(), request().token());
     if (!claim_) {
-      end(false);
+      if (const auto holder = holder_of(view(), request().name(), request().token());
+          holder && holder->is_moved_claim) {
+        fail(native_error(
+            GrpcCode::kFailedPrecondition, reason::kNameTaken,
+            fmt::format("the claim {} has left its lease: stop its client, and delete the key", holder->key)));
+      } else {
+        end(false);
+      }
       return true;
     }
     const std::optional<keyspace::LeaseInfo> lease = view().lease(claim_->lease);

@@ -21,6 +21,15 @@ constexpr uint64_t kSharedLocksFeatureLevel = 2;
 
 }  // namespace
 
+Refusal refuse_second_claim(const keyspace::View& view, ByteView name, SessionId session) {
+  const std::optional<keyspace::KeyValue> key = view.get(claim_key(name, lease_of(session)));
+  if (key && !key->is_in_line()) {
+    return {kFailedPrecondition, reason::kNameTaken,
+            "a plain key has the name of this session's claim, NAME/SESSION: delete it, or use a new session"};
+  }
+  return {kAlreadyExists, reason::kAlreadyHeld, "the session has a claim on that name"};
+}
+
 Outcome track_claims(SessionsBackend& backend, SessionClaims& claims, const OperationContext& context, ClaimKind kind) {
   const keyspace::View& view = backend.view();
   const LeaseId lease = lease_of(context.session);
@@ -163,9 +172,7 @@ Outcome AcquireOperation::on_applied(const OperationContext& context, bool) {
 }
 
 Outcome AcquireOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
-  if (guard < context.names.size()) {
-    return Refusal{kAlreadyExists, reason::kAlreadyHeld, "the session has a claim on that name"};
-  }
+  if (guard < context.names.size()) return refuse_second_claim(backend_.view(), context.names[guard], context.session);
   for (const std::string& name : context.names) {
     const std::optional<keyspace::KeyValue> owner = owner_of(backend_.view(), name);
     if (owner && is_group_member(backend_.view(), *owner)) return kNameOfGroup;

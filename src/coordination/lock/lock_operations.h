@@ -10,6 +10,9 @@ inline constexpr Refusal kNameOfGroup{
     keyspace::GrpcCode::kFailedPrecondition, reason::kNameTaken,
     "the name is in use as a group's, and a claim would wait for its members: choose another, such as NAME/leader"};
 
+// Says why a session cannot claim a name, given that it is a candidate already or the key of its claim exists.
+[[nodiscard]] Refusal refuse_second_claim(const keyspace::View& view, ByteView name, SessionId session);
+
 // Creates a claim on each name in one log entry. The operation completes when all claims are granted.
 class AcquireOperation final : public Operation {
  public:

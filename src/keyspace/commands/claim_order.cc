@@ -3,12 +3,14 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
+#include <span>
 #include <utility>
 
 #include <fmt/format.h>
 
 #include "base/claim_name.h"
 #include "base/holder_limit.h"
+#include "keyspace/common/compare.h"
 #include "keyspace/tables/clearance.h"
 #include "keyspace/tables/feature_record.h"
 #include "keyspace/tables/moved_claim_record.h"
@@ -54,6 +56,15 @@ bool may_be_claim(const Store& store, const Tables& tables, const Version& versi
   return is_known_as_claim(version) || may_have_moved_unrecorded(store, tables, version);
 }
 
+// Returns the branch's first put of a key that is named after its lease.
+const PutRequest* put_of_claim(const ParsedTxn& txn, const IndexRange& branch) {
+  for (const auto [kind, at] : std::span(txn.operations).subspan(branch.begin, branch.size())) {
+    if (kind == OperationKind::kPut && is_named_after_lease(txn.puts[at].key, LeaseId(txn.puts[at].lease)))
+      return &txn.puts[at];
+  }
+  return nullptr;
+}
+
 }  // namespace
 
 bool are_claims_protected(const Tables& tables) {
@@ -89,16 +100,16 @@ bool has_left_named_lease(const Store& store, const Tables& tables, const Versio
 
 const Version* key_taken_for_claim(const Store& store, const Tables& tables, const ParsedTxn& txn) {
   const TxnNode& root = txn.txns.front();
-  if (root.compares.size() != 1 || root.success.size() == 0) return nullptr;
-  const Operation& first = txn.operations[root.success.begin];
-  if (first.kind != OperationKind::kPut) return nullptr;
-  const PutRequest& put = txn.puts[first.at];
-  const Compare& compare = txn.compares[root.compares.begin];
-  const bool requires_absence = compare.key == put.key && compare.target == CompareTarget::kCreate &&
-                                compare.result == CompareResult::kEqual && compare.expected_number() == 0;
-  if (!requires_absence || !is_named_after_lease(put.key, LeaseId(put.lease))) return nullptr;
-  const Version* const found = store.live_version(put.key);
-  return found != nullptr && !is_known_as_claim(*found) && are_claims_protected(tables) ? found : nullptr;
+  const PutRequest* const put = put_of_claim(txn, root.success);
+  // A transaction that puts the key either way is checked like any put.
+  if (put == nullptr || put_of_claim(txn, root.failure) != nullptr) return nullptr;
+  const Version* const found = store.live_version(put->key);
+  if (found == nullptr || is_known_as_claim(*found) || !are_claims_protected(tables)) return nullptr;
+  const auto requires_absence = [&](const Compare& compare) {
+    return compare.key == put->key && evaluate_compare(compare, nullptr) && !evaluate_compare(compare, found);
+  };
+  const auto compares = std::span(txn.compares).subspan(root.compares.begin, root.compares.size());
+  return std::ranges::any_of(compares, requires_absence) ? found : nullptr;
 }
 
 }  // namespace conclave::keyspace
