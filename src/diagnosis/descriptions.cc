@@ -24,6 +24,10 @@ bool is_foreign(const v1::LockClaim& claim) {
   return !claim.key().empty() && !claim.is_delayed() && !is_named_after_lease(claim.key(), LeaseId(claim.lease()));
 }
 
+bool is_resumed_leader(const v1::LockClaim& claim) {
+  return is_foreign(claim) && claim.lease() != 0 && claim.note() == kMovedClaimNote;
+}
+
 std::string describe_foreign_key(const std::string& name, const v1::LockClaim& owner) {
   return fmt::format("'{}' is blocked by {}", name, describe_key_in_line(owner));
 }

@@ -7,7 +7,6 @@
 
 #include <fmt/format.h>
 
-#include "base/moved_claim_note.h"
 #include "diagnosis/descriptions.h"
 #include "text/quoting.h"
 #include "text/short_duration.h"
@@ -129,8 +128,7 @@ Problems lock_problems(const std::vector<ContendedLock>& locks, int64_t long_wai
   }
   for (size_t i = 0; i < locks.size(); ++i) {
     const ContendedLock& lock = locks[i];
-    // A leader that has resumed its election is healthy, and candidates are meant to wait for it.
-    if (lock.owner.note() == kMovedClaimNote && lock.owner.lease() != 0 && is_foreign(lock.owner)) continue;
+    if (is_resumed_leader(lock.owner)) continue;
     if (is_foreign(lock.owner)) {
       problems.push_back(make_problem({.kind = "lock", .name = lock.name}, kWarning, "lock_blocked",
                                       describe_foreign_key(lock.name, lock.owner), advice_on_foreign_key(lock.owner)));

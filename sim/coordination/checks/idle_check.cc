@@ -13,7 +13,7 @@ constexpr Duration kTickSpacingMin = std::chrono::milliseconds(300);
 
 bool belongs_to_cluster(const std::string& record) {
   return record == "feature-level" || record.starts_with("member") || record.starts_with("setting/") ||
-         record.starts_with("namespace/") || record.starts_with("auth/");
+         record.starts_with("namespace/") || record.starts_with("auth/") || record == "moved-claims-since";
 }
 
 }  // namespace

@@ -4,7 +4,7 @@
 #include <span>
 #include <vector>
 
-#include "base/claim_name.h"
+#include "keyspace/commands/claim_order.h"
 #include "keyspace/commands/purpose.h"
 
 namespace conclave::api {
@@ -36,8 +36,7 @@ class WriteWalk {
     if (request.lease != 0 || request.ignore_lease || space == nullptr || !space->move.is_draining()) return;
     // A claim without a lease would hold up the move for ever.
     const keyspace::Version* const head = keyspace_.store().live_version(request.key);
-    if (head != nullptr && (head->is_moved_claim() || is_named_after_lease(request.key, LeaseId(head->lease()))))
-      write(space, false);
+    if (head != nullptr && may_be_claim(keyspace_.store(), keyspace_.tables(), *head)) write(space, false);
   }
 
   void erase(const KeyRange& range) {

@@ -195,7 +195,7 @@ Outcome<Listing> query_election(Endpoints& cluster, const std::string& name) {
   }
   if (election.claims_waiting() > 0 || election.leader_description().empty()) {
     const Outcome<v1::LockDescription> line = describe_lock(cluster, name);
-    if (line && diagnosis::is_foreign(line->owner())) {
+    if (line && diagnosis::is_foreign(line->owner()) && !diagnosis::is_resumed_leader(line->owner())) {
       if (election.waiting() + election.claims_waiting() > 0) listing.notice = foreign_key_notice(*line);
     } else if (line && listing.is_missing_or_free && !line->owner().note().empty()) {
       listing.notice += ": " + line->owner().note();

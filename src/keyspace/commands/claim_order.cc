@@ -42,18 +42,16 @@ bool could_end_in_lease_id(ByteView key) {
   return !id.empty() && !id.starts_with('0') && id.find_first_not_of("-0123456789abcdef") == ByteView::npos;
 }
 
-// An etcd leader that resumed its election before the upgrade has no record. In doubt, its key counts as a claim.
+// An etcd leader that resumed its election before the upgrade has no record. In doubt, its key counts as a claim,
+// and gets the record with its next put.
 bool may_have_moved_unrecorded(const Store& store, const Tables& tables, const Version& version) {
   const ByteView key = version.key->bytes();
   if (version.version == 1 || version.lease() == 0 || !could_end_in_lease_id(key)) return false;
   const Record* const since = tables.visible_record(kMovedClaimsSinceRecordKey);
-  if (since == nullptr || std::cmp_greater(version.create, decode_number_record(since->value))) return false;
+  if (since == nullptr || std::cmp_greater(version.mod, decode_number_record(since->value))) return false;
+  if (tables.visible_session(SessionId(static_cast<uint64_t>(version.lease()))) != nullptr) return false;
   const KeyTree::SubtreeTotals line = store.tree().leased_children_totals(parent_of(key));
   return line.live_keys == 0 || version.create <= line.oldest;
-}
-
-bool may_be_claim(const Store& store, const Tables& tables, const Version& version) {
-  return is_known_as_claim(version) || may_have_moved_unrecorded(store, tables, version);
 }
 
 // Returns the branch's first put of a key that is named after its lease.
@@ -69,6 +67,10 @@ const PutRequest* put_of_claim(const ParsedTxn& txn, const IndexRange& branch) {
 
 bool are_claims_protected(const Tables& tables) {
   return feature_level_in(tables.visible_record(kFeatureLevelRecordKey)) >= kClaimsFeatureLevel;
+}
+
+bool may_be_claim(const Store& store, const Tables& tables, const Version& version) {
+  return is_known_as_claim(version) || may_have_moved_unrecorded(store, tables, version);
 }
 
 bool jumps_line_of_claims(const Store& store, const Tables& tables, const PutRequest& put) {
@@ -93,8 +95,9 @@ bool alters_claim(const Store& store, const Tables& tables, const PutRequest& pu
   return is_claim_of_session(tables, put.key, old->lease()) || (changes_limit && may_be_claim(store, tables, *old));
 }
 
-bool has_left_named_lease(const Store& store, const Tables& tables, const Version& written) {
-  if (written.version == 1 || written.is_moved_claim() || written.lease() == written.previous->lease()) return false;
+bool becomes_moved_claim(const Store& store, const Tables& tables, const Version& written) {
+  if (written.version == 1 || written.is_moved_claim() || written.previous->lease() == 0) return false;
+  if (is_named_after_lease(written.key->bytes(), LeaseId(written.lease()))) return false;
   return may_be_claim(store, tables, *written.previous) && are_claims_protected(tables);
 }
 

@@ -27,7 +27,9 @@ TEST(MovedClaims, OnlyAKeyThatMayHaveLedBeforeTheUpgradeKeepsItsPlaceWithoutARec
     driver.grant(lease, 10'000);
     for (const char* key : {"a/7", "a/17", "b/config"}) driver.put(key, "", lease);
   }
+  driver.put("c/17", "old data");
   raise_to_level_10(driver);
+  driver.put("a/7", "proclaimed", 8);
   EXPECT_NE(driver.keyspace.system_record("moved-claims-since"), nullptr);
   for (const int64_t lease : {7, 8}) driver.put("c/17", "", lease);
   for (const std::string key : {"a/7", "a/17", "b/config", "c/17"}) {

@@ -578,7 +578,7 @@ void Execution::put(const PutRequest& put) {
 // see it there.
 void Execution::attach_to_lease(const Version* version) {
   // In a lock delay the old lease ends with this command, and the claim is known by its timer.
-  if (has_left_named_lease(store_, tables_, *version) && lease_exists(LeaseId(version->previous->lease())))
+  if (becomes_moved_claim(store_, tables_, *version) && lease_exists(LeaseId(version->previous->lease())))
     record_moved_claim(version->key->bytes());
   int64_t lease = version->lease();
   if (lease == 0) return;
