@@ -1,5 +1,4 @@
-// Servers describe a claim that has left its lease with this note. The command line tells it from a user's data by
-// that.
+// Servers give a moved claim this note, so that the command line can tell such a claim from a user's data.
 #pragma once
 
 #include <string_view>

@@ -73,6 +73,8 @@ TEST(LockProblems, AClaimWithoutALeaseIsDeletedOnlyOnceItsClientHasStopped) {
   EXPECT_TRUE(problems[0].finding().what_to_do().contains("has stopped: `conclave kv del orders/1`"));
   lock.mutable_owner()->set_lease(8);
   EXPECT_TRUE(lock_problems({ContendedLock(lock)}, kLongWaitMs).empty()) << "a resumed leader is healthy";
+  lock.mutable_waiters(0)->set_age_ms(kLongWaitMs);
+  EXPECT_EQ(summary(lock_problems({ContendedLock(lock)}, kLongWaitMs)), Texts{"lock_blocked orders"});
 }
 
 TEST(LockProblems, ADeadlockNamesItsClientsAndALockToBreak) {

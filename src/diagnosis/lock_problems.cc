@@ -128,7 +128,7 @@ Problems lock_problems(const std::vector<ContendedLock>& locks, int64_t long_wai
   }
   for (size_t i = 0; i < locks.size(); ++i) {
     const ContendedLock& lock = locks[i];
-    if (is_resumed_leader(lock.owner)) continue;
+    if (is_resumed_leader(lock.owner) && lock.longest_wait_ms < long_wait_ms) continue;
     if (is_foreign(lock.owner)) {
       problems.push_back(make_problem({.kind = "lock", .name = lock.name}, kWarning, "lock_blocked",
                                       describe_foreign_key(lock.name, lock.owner), advice_on_foreign_key(lock.owner)));

@@ -180,6 +180,16 @@ TEST_F(NamesTest, AnEtcdWaiterWithoutALeaseKeepsItsPlaceAndIsNotBroken) {
   EXPECT_EQ(leader(), 3);
 }
 
+TEST_F(NamesTest, AClaimOnANewLeaseCanBeReleasedOnlyByForce) {
+  for (const int lease : {7, 8}) {
+    cluster.grant(60, lease);
+    cluster.put("a/7", "leader", lease);
+  }
+  EXPECT_TRUE(call<v1::BreakLock>("Locks/Break", claim())->outcome().contains("NAME_TAKEN"));
+  EXPECT_TRUE(call<v1::ForceReleaseLock>("Locks/ForceRelease", claim() + "now: true")->answer<v1::Released>().held());
+  EXPECT_EQ(owner().key(), "");
+}
+
 TEST_F(NamesTest, AnEtcdClaimCannotBeMadeShared) {
   for (const int lease : {7, 8}) cluster.grant(60, lease);
   for (const int lease : {7, 8, 0}) {

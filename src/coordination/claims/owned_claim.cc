@@ -15,8 +15,9 @@ void add_release_request(CommandBuilder& command, const OwnedClaim& claim, bool 
 std::optional<OwnedClaim> owned_claim_of(const keyspace::View& view, ByteView name, int64_t token) {
   const std::optional<keyspace::KeyValue> owner = token == 0 ? owner_of(view, name) : holder_of(view, name, token);
   if (!owner) return std::nullopt;
+  const bool is_on_new_lease = owner->is_moved_claim && owner->lease.is_set() && !is_group_member(view, *owner);
   // Any other leased key is a group's member or a user's data, which no call for locks may delete.
-  if (!is_on_original_lease(*owner) && !is_in_lock_delay(view, *owner)) return std::nullopt;
+  if (!is_on_original_lease(*owner) && !is_on_new_lease && !is_in_lock_delay(view, *owner)) return std::nullopt;
   return OwnedClaim{.key = std::string(owner->key),
                     .create = owner->create,
                     .lease = owner->lease,

@@ -77,7 +77,9 @@ void BreakCall::find_claim() {
   }
   const std::optional<keyspace::KeyValue> key = holder_of(view(), request_.name(), request_.token());
   const std::optional<keyspace::LeaseInfo> lease = key ? view().lease(key->lease) : std::nullopt;
-  if (key && !key->lease.is_set()) return fail_as_foreign();
+  // The holder of a moved claim may rely on its old lease, so an expiry would not prove that it has stopped.
+  if (key && key->is_moved_claim && !is_on_original_lease(*key) && !is_in_lock_delay(view(), *key))
+    return fail_as_foreign();
   if (!key || !lease) return answer(outcome_.SerializeAsString());
   claim_ = owned_claim_of(view(), request_.name(), request_.token());
   if (!claim_) return fail_as_foreign();

@@ -35,6 +35,7 @@ std::string delay_timer_key(std::string_view name) {
 // The users' keys come last, or the names of unique tasks would be remembered as done.
 std::vector<keyspace::OwnedRange> ranges_to_delete(const Namespace& space) {
   std::vector<keyspace::OwnedRange> ranges = keyspace::ranges_of(space);
+  // The keyspace erases these records itself, together with their lease or key.
   std::erase_if(ranges, [](const auto& range) {
     return range.kind == keyspace::kOwnerRecordPrefix || range.kind == keyspace::kMovedClaimRecordPrefix;
   });

@@ -299,7 +299,7 @@ void Execution::publish() {
       tables_.put_record(operation.key, operation.value, operation.lease, reply_.index);
     }
     effects_.records.push_back({std::move(key), deleted});
-    // This is no operation of the command, because a server of any release must be able to read that one and stop.
+    // The leader cannot add this record to its command: an old server must be able to decode the rise, and then stop.
     if (may_protect_claims && are_claims_protected(tables_) && !tables_.leases().empty()) {
       const auto revision = static_cast<uint64_t>(store_.written_revision());
       tables_.put_record(kMovedClaimsSinceRecordKey, encode_number_record(revision), {}, reply_.index);
@@ -395,7 +395,7 @@ ErrorId Execution::check_put(const PutRequest& put) const {
   return needs_key && store_.live_version(put.key) == nullptr ? ErrorId::kKeyNotFound : ErrorId::kNone;
 }
 
-// It comes after all other checks, because it may write a record.
+// Handles an existing key that etcd's recipe will take for its claim. It may write, so it must be the last check.
 ErrorId Execution::adopt_key_as_claim() {
   if (body_kind_ != BodyKind::kTxn || condition_evaluator_.succeeded(0)) return ErrorId::kNone;
   const Version* const found = key_taken_for_claim(store_, tables_, parsed_txn_);
