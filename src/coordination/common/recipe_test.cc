@@ -64,6 +64,7 @@ TEST_F(RecipeTest, AClaimIsPutOnce) {
 TEST_F(RecipeTest, AKeyWithoutALeaseIsNoClaim) {
   ASSERT_EQ(txn(encode_claim("a/config", "", LeaseId())).error, ErrorId::kNone);
   EXPECT_FALSE(oldest_direct_claim(view_, "a/"));
+  EXPECT_FALSE(is_claim("a/", *get("a/config")));
   grant(7);
   // A claim holds the lock even if its key does not name its lease, as during a lock delay.
   for (const std::string key : {"a/other", "a/7"}) {
