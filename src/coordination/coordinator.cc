@@ -240,6 +240,10 @@ void Coordinator::on_outage(Instant now) {
   for (Primitive* primitive : impl_->primitives) primitive->on_outage(now);
 }
 
+void Coordinator::hasten_clock_ticks(Instant now) {
+  impl_->timers.hasten_ticks(now);
+}
+
 void Coordinator::set_lagging(Instant now, bool lagging) {
   impl_->lifecycle.set_lagging(now, lagging);
 }

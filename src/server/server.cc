@@ -726,7 +726,9 @@ void ServerProcess::stop() {
     log_info("ending", "shutting down: transferring leadership and finishing requests in flight");
     ports_.drain();
     if (replica_ != nullptr) replica_->prepare_shutdown(loop_.now());
-    wait_until_drained(loop_.now() + kDrainTimeout);
+    // The end of this turn may write a last tick of the timers' clock.
+    loop_.call_at(loop_.now() + std::chrono::milliseconds(10),
+                  [this] { wait_until_drained(loop_.now() + kDrainTimeout); });
   });
 }
 

@@ -123,6 +123,8 @@ void SessionsHost::turn_end(Instant now) {
   node::Replica& replica = context_.mutable_replica();
   replica.wall_clocks().set_reading(context_.now(), wall_milliseconds(), coordinator_.has_schedules());
   coordinator_.set_lagging(now, replica.is_lagging(now) || replica.is_removed());
+  if (leader_term_ != Term() && (returning_voters_.poll(now, replica.raft()) || replica.is_shutting_down()))
+    coordinator_.hasten_clock_ticks(now);
   if (coordinator_.next_deadline() <= now) {
     call_into_sessions([this](Instant at) { coordinator_.tick(at); });
   }

@@ -18,6 +18,7 @@
 #include "coordination/coordinator.h"
 #include "keyspace/interface.h"
 #include "node/replica.h"
+#include "node/health/returning_voters.h"
 
 namespace conclave::api {
 
@@ -124,6 +125,7 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   Term applied_term_;
   Instant last_turn_at_{};
   Term leader_term_;
+  node::ReturningVoters returning_voters_;
 };
 
 }  // namespace conclave::api

@@ -22,6 +22,7 @@ namespace conclave::coordination {
 // Timers are available from this feature level on (node/common/features.h).
 inline constexpr uint64_t kTimersFeatureLevel = 6;
 inline constexpr std::string_view kTimerRecordPrefix = "timer/";
+inline constexpr std::string_view kDoneTimerPrefix = "timer/done/";
 inline constexpr std::string_view kClockRecordKey = "clock";
 
 struct TimerRecord {

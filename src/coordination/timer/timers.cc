@@ -13,8 +13,11 @@
 namespace conclave::coordination {
 namespace {
 
-// A server that restarts loses the time since the last tick.
-constexpr Duration kClockTickInterval = std::chrono::milliseconds(500);
+// Each tick costs every server four synced writes, and only a server that restarts needs it: that one loses the time
+// since the last tick. So the interval is a fraction of the shortest remaining delay.
+constexpr Duration kTickIntervalMin = std::chrono::milliseconds(500);
+constexpr Duration kTickIntervalMax = std::chrono::seconds(60);
+constexpr int kTicksPerRemainingDelay = 8;
 // A timer is started when it is this old, together with all that are half as old. So starts come in batches, and a
 // timer that is short or is replaced at once needs none.
 constexpr Duration kTimerStartAge = std::chrono::milliseconds(250);
@@ -49,6 +52,7 @@ void Timers::rebuild() {
   unstarted_by_due_.discard(garbage_);
   unstarted_by_age_.discard(garbage_);
   garbage_.take(timers_);
+  garbage_.take(delays_by_end_);
   next_key_to_load_.emplace();
   is_clock_read_ = false;
   pacer_.forget();
@@ -108,6 +112,7 @@ void Timers::refresh(Instant now, ByteView key) {
     found = timers_.emplace_hint(found, key, Timer());
   } else {
     unschedule(*found);
+    count_delay(*found, -1);
   }
   if (!written) {
     timers_.erase(found);
@@ -115,6 +120,15 @@ void Timers::refresh(Instant now, ByteView key) {
   }
   found->second = {.time = written->time, .applied_at = written->is_started ? kNever : now, .owner = owner_of(key)};
   schedule(*found);
+  count_delay(*found, 1);
+}
+
+void Timers::count_delay(const TimerMap::value_type& entry, int change) {
+  const auto& [key, timer] = entry;
+  if (timer.applied_at != kNever || key.starts_with(kDoneTimerPrefix)) return;
+  const auto second = delays_by_end_.try_emplace(std::chrono::floor<std::chrono::seconds>(timer.time)).first;
+  second->second += change;
+  if (second->second == 0) delays_by_end_.erase(second);
 }
 
 // The timer of a lock delay is named after a lease, so it takes its turn with the first claim on that.
@@ -158,12 +172,21 @@ void Timers::reassign_some() {
 
 // ---- The leader's commands ----
 
+// After hasten_ticks() the interval doubles with each tick. So a voter that was still loading its state gets another
+// one soon, and the timers advance even on a server that never stays up for a minute.
+Duration Timers::tick_interval() const {
+  Duration interval = clock_.at - hastened_at_;
+  if (!delays_by_end_.empty())
+    interval = std::min(interval, (delays_by_end_.begin()->first - clock_.reading) / kTicksPerRemainingDelay);
+  return std::clamp(interval, kTickIntervalMin, kTickIntervalMax);
+}
+
 Instant Timers::next_command_at() const {
   if (!is_leader_ || next_key_to_load_ || !pacer_.may_propose()) return kNever;
   if (timers_.empty()) return has_clock_record_ ? clock_.at : kNever;
   Instant next = kNever;
   if (!started_by_due_.empty()) {
-    next = std::min(clock_.at + kClockTickInterval, local_time_of(started_by_due_.earliest()));
+    next = std::min(clock_.at + tick_interval(), local_time_of(started_by_due_.earliest()));
   }
   if (!unstarted_by_due_.empty()) {
     next = std::min({next, unstarted_by_due_.earliest(), unstarted_by_age_.earliest() + kTimerStartAge});

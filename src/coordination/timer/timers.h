@@ -28,7 +28,11 @@ class Timers final : public Primitive {
 
   // Returns nullopt if there is no such timer. The result is never too short, and is too long while this server lags.
   [[nodiscard]] std::optional<Duration> time_left(Instant now, ByteView key) const;
+  // Call this when a voter may have lost its count of the time, or is about to. The ticks then start from their
+  // shortest interval again.
+  void hasten_ticks(Instant now) { hastened_at_ = now; }
 
+  void on_outage(Instant now) override { hasten_ticks(now); }
   void on_applied(Instant now, const keyspace::Applied& applied) override;
   void rebuild() override;
   void set_leader_term(Term term) override;
@@ -67,12 +71,14 @@ class Timers final : public Primitive {
   [[nodiscard]] Instant local_time_of(Duration reading) const {
     return clock_.at + with_drift_margin(reading - clock_.reading);
   }
+  [[nodiscard]] Duration tick_interval() const;
   [[nodiscard]] Instant next_command_at() const;
   void read_clock(Instant now, bool is_own_tick);
   void refresh(Instant now, ByteView key);
   [[nodiscard]] keyspace::NamespaceId owner_of(ByteView key) const;
   void schedule(const TimerMap::value_type& entry);
   void unschedule(const TimerMap::value_type& entry);
+  void count_delay(const TimerMap::value_type& entry, int change);
   void reassign_some();
   [[nodiscard]] Batch next_batch(Instant now);
   void add_end(const std::string& key, CommandBuilder& command) const;
@@ -90,6 +96,9 @@ class Timers final : public Primitive {
   std::optional<std::string> next_key_to_load_;
   Garbage garbage_;
 
+  // How many started timers end in each second, without those of unique names, for which nobody waits.
+  std::map<std::chrono::seconds, int64_t> delays_by_end_;
+  Instant hastened_at_;
   ClockSample clock_;
   bool is_clock_read_ = false;
   bool has_clock_record_ = false;

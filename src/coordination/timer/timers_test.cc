@@ -80,11 +80,49 @@ TEST_F(TimerTurnsTest, NamespacesTakeTurnsAtLosingTheRecordsOfDeletedTasks) {
   EXPECT_LE(entries_until_gone(0s, task_record_key("q", "t")), 3U);
 }
 
+class ClockTicksTest : public TimerTurnsTest {
+ protected:
+  uint64_t entries_within(Duration duration) {
+    const LogIndex before = backend_.view().index();
+    backend_.advance(duration);
+    return backend_.view().index() - before;
+  }
+};
+
+TEST_F(ClockTicksTest, ADistantDelayCostsOneEntryAMinute) {
+  (void)enqueue_later("a", std::chrono::days(30));
+  backend_.advance(5min);
+  EXPECT_NEAR(static_cast<double>(entries_within(1h)), 60, 1);
+}
+
+TEST_F(ClockTicksTest, TheEndOfAUniqueNameNeedsNoTicksOfItsOwn) {
+  backend_.advance(5min);
+  add_timers("q", 1, 50s);
+  EXPECT_EQ(entries_within(1min), 2U) << "its start and its end";
+}
+
+TEST_F(ClockTicksTest, AReturningVoterGetsATickAtOnceAndAFewMore) {
+  (void)enqueue_later("a", std::chrono::days(30));
+  backend_.advance(330s);
+  backend_.coordinator().hasten_clock_ticks(backend_.now);
+  EXPECT_EQ(entries_within(100ms), 1U);
+  EXPECT_EQ(entries_within(1min), 7U);
+}
+
+TEST_F(ClockTicksTest, ADelayOfFiveMinutesEndsOnTime) {
+  (void)consume(1, 1);
+  (void)enqueue_later("a", 300s);
+  EXPECT_LT(entries_within(300s - 1ms), 60U);
+  EXPECT_EQ(running(), "");
+  backend_.advance(1s);
+  EXPECT_EQ(running(), "a");
+}
+
 TEST_F(QueuesTest, ADelayOf30DaysEndsOnTimeThroughChangesOfTheLeader) {
   (void)consume(1, 1);
   const Instant due = backend_.now + std::chrono::days(30);
   (void)enqueue_later("a", std::chrono::days(30));
-  // Only a second of each ten minutes has the clock's ticks, of which there would be five million.
+  // The steps leave out nine ticks in ten.
   for (int step = 1; backend_.now + 11min < due; ++step) {
     backend_.advance(1s);
     if (step % 1000 == 0) restart();

@@ -26,6 +26,7 @@
 #include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/queue.pb.h"
+#include "coordination/common/timer_record.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
@@ -47,7 +48,6 @@ inline constexpr std::string_view kTaskRecordPrefix = "task/";
 inline constexpr std::string_view kDelayRecordPrefix = "later/";
 inline constexpr std::string_view kTaskTimerPrefix = "timer/task/";
 inline constexpr std::string_view kUniqueMarkPrefix = "unique/";
-inline constexpr std::string_view kDoneTimerPrefix = "timer/done/";
 inline constexpr std::string_view kQueueSequencerRecordKey = "handed-out";
 inline constexpr std::string_view kNoQueueSettings = "{}";
 

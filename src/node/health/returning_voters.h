@@ -1,0 +1,38 @@
+// Tells the leader when another voter has restarted, or has caught up after an absence.
+#pragma once
+
+#include <chrono>
+#include <map>
+#include <utility>
+
+#include "raft/raft.h"
+
+namespace conclave::node {
+
+class ReturningVoters {
+ public:
+  // Returns whether a voter has returned since the last call. The leader calls it in every turn.
+  [[nodiscard]] bool poll(Instant now, const raft::Raft& raft) {
+    bool has_returned = false;
+    for (const raft::Peer& peer : raft.peers()) {
+      const Member* const member = raft.membership().find(peer.id);
+      if (member == nullptr || member->role != MemberRole::kVoter) continue;
+      Voter& voter = voters_[peer.id];
+      has_returned |= std::exchange(voter.boot, peer.boot) != peer.boot;
+      if (peer.keeping_up_since != kNever) has_returned |= std::exchange(voter.kept_up_at, now) + kAbsenceMin < now;
+    }
+    return has_returned;
+  }
+
+ private:
+  // A voter with a slow disk falls behind with every entry, also with one that was written because it had returned.
+  static constexpr Duration kAbsenceMin = std::chrono::seconds(3);
+
+  struct Voter {
+    BootNumber boot;
+    Instant kept_up_at = Instant::min();
+  };
+  std::map<NodeId, Voter> voters_;
+};
+
+}  // namespace conclave::node
