@@ -1,5 +1,7 @@
 #include "keyspace/history_budget.h"
 
+#include <algorithm>
+
 namespace conclave::keyspace {
 
 std::optional<Revision> HistoryBudget::revision_to_compact(Instant now, const Keyspace& keyspace) {
@@ -15,8 +17,9 @@ std::optional<Revision> HistoryBudget::revision_to_compact(Instant now, const Ke
   // Wait until the last compaction has freed its memory, because history_bytes() still includes it.
   if (!revision_to_compact && keyspace.store().history_bytes() > options_.bytes_max &&
       !keyspace.store().has_garbage()) {
-    Revision middle(keyspace.store().median_event_revision());
-    if (middle > floor) revision_to_compact = middle;
+    // A compaction keeps the events of its own revision, and one large deletion can be more than half of all.
+    const Revision middle(std::max(keyspace.store().median_event_revision(), floor.value() + 1));
+    if (middle <= keyspace.revision()) revision_to_compact = middle;
   }
   return revision_to_compact;
 }

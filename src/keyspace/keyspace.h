@@ -74,6 +74,11 @@ class Keyspace {
   [[nodiscard]] const Namespaces& namespaces() const { return tables_.namespaces(); }
   [[nodiscard]] Tables& tables() { return tables_; }
   [[nodiscard]] const Tables& tables() const { return tables_; }
+  // Returns the memory of the records, leases and sessions, as the quota counts it.
+  [[nodiscard]] uint64_t table_bytes() const {
+    return tables_.record_bytes() + tables_.records().size() * kRecordOverheadBytes +
+           (tables_.leases().size() + tables_.sessions().size()) * kLeaseOverheadBytes;
+  }
 
   [[nodiscard]] WatchHub& watch_hub() { return watch_hub_; }
 

@@ -305,6 +305,32 @@ TEST(Keyspace, CompactionFreesWhatNobodyCanRead) {
   EXPECT_LT(driver.keyspace.store().history_bytes(), 100u);
 }
 
+TEST(Keyspace, TheNamesOfDeletedKeysCountAsHistoryAndAreCompacted) {
+  Driver driver;
+  const Store& store = driver.keyspace.store();
+  for (int i = 0; i < 500; ++i) driver.put(fmt::format("k{:01000}", i), "");
+  driver.remove("k", "l");
+  driver.put(fmt::format("k{:01000}", 0), "again");
+  EXPECT_GT(store.history_bytes(), store.used_bytes() * 9 / 10);
+
+  std::string bytes;
+  for (SnapshotReader reader(driver.keyspace); !reader.read(bytes);) {
+  }
+  Keyspace loaded;
+  SnapshotLoader loader(loaded);
+  ASSERT_TRUE(loader.feed(bytes) && loader.finish());
+  EXPECT_EQ(loaded.store().history_bytes(), store.history_bytes());
+
+  HistoryBudget budget({.bytes_max = 100'000});
+  while (const std::optional<Revision> revision = budget.revision_to_compact(Instant(), driver.keyspace)) {
+    driver.compact(revision->value());
+    while (driver.keyspace.run_background_slice()) {
+    }
+  }
+  EXPECT_LT(store.used_bytes(), 10'000U);
+  EXPECT_LT(store.history_bytes(), 100U);
+}
+
 TEST(Keyspace, ASnapshotUnderWritesIsTheStateAtItsIndex) {
   for (uint64_t seed = 1; seed <= 12; ++seed) {
     Random random(seed);

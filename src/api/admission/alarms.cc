@@ -12,7 +12,6 @@ namespace conclave::api {
 namespace {
 
 using keyspace::ErrorId;
-using keyspace::kLeaseOverheadBytes;
 using keyspace::kRecordOverheadBytes;
 
 constexpr std::string_view kNoSpaceRecordPrefix = "alarm/nospace/";
@@ -41,9 +40,7 @@ std::string alarm_record_key(AlarmKind kind, NodeId member) {
 }
 
 uint64_t live_bytes(const keyspace::Keyspace& keyspace) {
-  const keyspace::Tables& tables = keyspace.tables();
-  return keyspace.store().live_bytes() + tables.record_bytes() + tables.records().size() * kRecordOverheadBytes +
-         (tables.leases().size() + tables.sessions().size()) * kLeaseOverheadBytes;
+  return keyspace.store().live_bytes() + keyspace.table_bytes();
 }
 
 uint64_t quota_bytes(const keyspace::Keyspace& keyspace) {

@@ -320,6 +320,16 @@ void KeyTree::free_inner(Inner* inner) {
   pool_.free(inner, sizeof(Inner));
 }
 
+void KeyTree::free_subtree(void* node, uint32_t height) {
+  if (height == 0) return pool_.free(node, sizeof(Leaf));
+  Inner* inner = static_cast<Inner*>(node);
+  for (uint32_t at = 0; at < inner->count; ++at) {
+    if (at > 0) free_separator(inner->separators[at]);
+    free_subtree(inner->children[at], height - 1);
+  }
+  free_inner(inner);
+}
+
 KeyTree::CreateRevisionList* KeyTree::allocate_revision_list(uint32_t capacity) const {
   CreateRevisionList* create_revisions =
       static_cast<CreateRevisionList*>(pool_.allocate(sizeof(CreateRevisionList) + capacity * sizeof(int64_t)));

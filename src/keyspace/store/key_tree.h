@@ -10,7 +10,7 @@
 // than a direct child, so this finds the claims of a lock without looking at any other key.
 //
 // A node stores the "head" of each key: the eight bytes after the node's common prefix. A lookup therefore compares
-// integers and reads only one or two keys. The tree does not own the keys, and its nodes belong to the pool. Not
+// integers and reads only one or two keys. The tree does not own the keys, and its nodes come from the pool. Not
 // thread-safe.
 #pragma once
 
@@ -59,6 +59,7 @@ class KeyTree {
   };
 
   explicit KeyTree(Pool& pool);
+  ~KeyTree() { free_subtree(root_, height_); }
   KeyTree(const KeyTree&) = delete;
   KeyTree& operator=(const KeyTree&) = delete;
 
@@ -157,6 +158,7 @@ class KeyTree {
   void add_range_totals(const void* node, uint32_t height, const KeyRange& range, bool open_left, bool open_right,
                         SubtreeTotals& sum) const;
   void free_inner(Inner* inner);
+  void free_subtree(void* node, uint32_t height);
   [[nodiscard]] CreateRevisionList* allocate_revision_list(uint32_t capacity) const;
   void free_revision_list(Inner& inner) const;
   void build_revision_list(Inner& inner) const;

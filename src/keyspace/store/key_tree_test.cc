@@ -3,6 +3,7 @@
 
 #include <map>
 #include <memory>
+#include <memory_resource>
 #include <string>
 #include <vector>
 
@@ -18,10 +19,10 @@ class KeyTreeTest : public testing::Test {
  protected:
   // Allocates a key with one version.
   Key* make(const std::string& bytes) {
-    Key* key = static_cast<Key*>(pool_.allocate(sizeof(Key) + bytes.size()));
+    Key* key = static_cast<Key*>(records_.allocate(sizeof(Key) + bytes.size()));
     key->size = static_cast<uint32_t>(bytes.size());
     std::memcpy(key + 1, bytes.data(), bytes.size());
-    key->head = static_cast<Version*>(pool_.allocate(sizeof(Version)));
+    key->head = static_cast<Version*>(records_.allocate(sizeof(Version)));
     *key->head = {};
     return key;
   }
@@ -35,6 +36,7 @@ class KeyTreeTest : public testing::Test {
     for (uint64_t i = 1 + random.below(9); i > 0; --i) key.push_back("\0\x01zab\xff"[random.below(6)]);
     return key;
   }
+  std::pmr::monotonic_buffer_resource records_;
   Pool pool_;
 };
 
@@ -292,8 +294,7 @@ TEST_F(KeyTreeTest, KeysInOrderFillTheirLeaves) {
     set(key, i + 2);
     tree.insert(path, key, i + 2);
   }
-  size_t records = 10'000 * (sizeof(Key) + 8 + sizeof(Version));
-  EXPECT_LT(pool_.used_bytes() - before - records, 10'000u * 31);
+  EXPECT_LT(pool_.used_bytes() - before, 10'000u * 31);
   EXPECT_TRUE(tree.check_invariants());
 }
 

@@ -1,11 +1,11 @@
-// An allocator for the many small objects of a keyspace: keys, versions and tree nodes. It has a free list per size
-// class, in steps of eight bytes, and no per-object header (malloc's would cost 16 to 32 bytes per key). Memory stays
-// in its size class until the destructor releases everything at once. Not thread-safe.
+// Allocates the keys, versions and tree nodes of a keyspace, and counts their bytes. It keeps no free lists of its own,
+// because only the process's allocator can reuse memory for another size, or give it back. Not thread-safe.
 #pragma once
 
 #include <cstddef>
-#include <memory>
-#include <vector>
+#include <new>
+
+#include "base/assert.h"
 
 namespace conclave::keyspace {
 
@@ -14,34 +14,24 @@ class Pool {
   Pool() = default;
   Pool(const Pool&) = delete;
   Pool& operator=(const Pool&) = delete;
-  ~Pool();
+  ~Pool() { ASSERT_CMP(used_bytes_, ==, 0U); }
 
-  // Returns uninitialized, 8-byte aligned memory. Sizes above kPooledBytesMax are allocated individually.
-  [[nodiscard]] void* allocate(size_t size);
+  // Returns uninitialized, 8-byte aligned memory.
+  [[nodiscard]] void* allocate(size_t size) {
+    used_bytes_ += aligned(size);
+    return ::operator new(size);
+  }
   // `size` must be the size that was passed to allocate().
-  void free(void* at, size_t size);
+  void free(void* at, size_t size) {
+    used_bytes_ -= aligned(size);
+    ::operator delete(at);
+  }
   // Bytes handed out and not yet returned.
   [[nodiscard]] size_t used_bytes() const { return used_bytes_; }
 
  private:
-  static constexpr size_t kSizeClassStep = 8;
-  static constexpr size_t kPooledBytesMax = 2048;          // above this size, malloc's header costs under 1%
-  static constexpr size_t kBlockBytes = size_t{64} << 10;  // the unit of allocation from the system
-  struct FreeNode {
-    FreeNode* next;
-  };
-  // The header of a large allocation. Headers form a circular list so that the destructor can free them all.
-  struct LargeHeader {
-    LargeHeader* next;
-    LargeHeader* previous;
-  };
-  void* allocate_from_block(size_t size);
+  static constexpr size_t aligned(size_t size) { return (size + 7) / 8 * 8; }
 
-  FreeNode* free_lists_[kPooledBytesMax / kSizeClassStep + 1] = {};
-  char* block_remainder_ = nullptr;  // the unused rest of the newest block
-  size_t block_remainder_size_ = 0;
-  std::vector<std::unique_ptr<char[]>> blocks_;
-  LargeHeader large_allocations_{&large_allocations_, &large_allocations_};
   size_t used_bytes_ = 0;
 };
 

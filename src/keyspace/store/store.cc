@@ -19,6 +19,13 @@ uint64_t hash_version(const Version* version) {
   return mix(hash, static_cast<uint64_t>(version->lease()) ^ 0x6c65617365ULL);
 }
 
+// A key's share of the tree, whose nodes are about two thirds full.
+constexpr size_t kTreeBytesPerKey = 40;
+
+uint64_t size_without_versions(const Key* key) {
+  return key->allocated_bytes() + kTreeBytesPerKey;
+}
+
 uint64_t live_size(const Version* version) {
   return Store::live_bytes_of(version->key->bytes().size(), version->value().size());
 }
@@ -27,9 +34,16 @@ uint64_t live_size(const Version* version) {
 
 Store::Store() : tree_(pool_) {}
 
+Store::~Store() {
+  for (KeyTree::Position at = tree_.lower_bound({}); !at.is_end(); KeyTree::advance(at)) {
+    Key* key = KeyTree::key_at(at);
+    while (key->head != nullptr) free_version(std::exchange(key->head, key->head->previous));
+    pool_.free(key, key->allocated_bytes());
+  }
+  if (key_without_version_ != nullptr) pool_.free(key_without_version_, key_without_version_->allocated_bytes());
+}
+
 uint64_t Store::live_bytes_of(size_t key_bytes, size_t value_bytes) {
-  // A key's share of the tree, whose nodes are about two thirds full.
-  constexpr size_t kTreeBytesPerKey = 40;
   return sizeof(Key) + key_bytes + sizeof(Version) + value_bytes + kTreeBytesPerKey;
 }
 
@@ -112,6 +126,7 @@ Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, 
     tree_.insert(path, key, revision);
   } else if (!live_keys) {
     tree_.set_create_revision(path, revision);
+    history_bytes_ -= size_without_versions(key);
   }
   if (live_keys && before->is_moved_claim()) version->sub_revision_and_flags |= Version::kMovedClaimFlag;
   if (lease != 0 || (live_keys && before->lease() != 0)) KeyTree::set_leased(path, version->is_in_line());
@@ -149,7 +164,7 @@ Version* Store::delete_key(const KeyTree::Path& path, int64_t revision) {
   version->previous = before;
   key->head = version;
   live_digest_ -= hash_version(before);
-  history_bytes_ += before->allocated_bytes() + version->allocated_bytes();
+  history_bytes_ += before->allocated_bytes() + version->allocated_bytes() + size_without_versions(key);
   live_bytes_ -= live_size(before);
   if (before->is_in_line()) KeyTree::set_leased(path, false);
   tree_.set_create_revision(path, 0);
@@ -236,6 +251,7 @@ void Store::free_event(Version* event) {
   ASSERT(scratch_path_.key() == key);
   tree_.erase(scratch_path_);
   free_version(event);
+  history_bytes_ -= size_without_versions(key);
   pool_.free(key, key->allocated_bytes());
 }
 
@@ -260,7 +276,8 @@ Key* Store::load_key(ByteView bytes) {
   if (bytes.empty() || (tree_.size() > 0 && bytes <= last_loaded_key_)) return nullptr;
   last_loaded_key_.assign(bytes);
   last_loaded_version_ = nullptr;
-  return make_key(bytes);
+  key_without_version_ = make_key(bytes);
+  return key_without_version_;
 }
 
 bool Store::load_version(Key* key, const LoadedVersion& loaded) {
@@ -284,7 +301,10 @@ bool Store::load_version(Key* key, const LoadedVersion& loaded) {
     tree_.find(key->bytes(), scratch_path_);
     tree_.insert(scratch_path_, key, loaded.create);
     KeyTree::set_leased(scratch_path_, loaded.lease != 0);
-    if (!loaded.tombstone) {
+    key_without_version_ = nullptr;
+    if (loaded.tombstone) {
+      history_bytes_ += size_without_versions(key);
+    } else {
       live_digest_ += hash_version(version);
       live_bytes_ += live_size(version);
     }

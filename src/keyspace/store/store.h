@@ -22,6 +22,7 @@ namespace conclave::keyspace {
 class Store {
  public:
   Store();
+  ~Store();
   Store(const Store&) = delete;
   Store& operator=(const Store&) = delete;
 
@@ -74,7 +75,7 @@ class Store {
   // Frees the memory of at most `units` compacted events. Returns false if there was nothing to free.
   bool free_garbage_slice(uint32_t units);
   [[nodiscard]] bool has_garbage() const;
-  // Returns the bytes used for history only: replaced versions, tombstones and the event log.
+  // Returns the bytes used for history only: replaced versions, deleted keys and the event log.
   [[nodiscard]] uint64_t history_bytes() const { return history_bytes_ + events_.size() * sizeof(Version*); }
   // Returns the memory that the live keys would use without any history. It is equal on all replicas.
   [[nodiscard]] uint64_t live_bytes() const { return live_bytes_; }
@@ -146,6 +147,7 @@ class Store {
   // Used only while loading a snapshot.
   std::vector<Version*> loaded_events_;
   std::string last_loaded_key_;
+  Key* key_without_version_ = nullptr;  // it is not in the tree yet
   Version* last_loaded_version_ = nullptr;
   KeyTree::Path scratch_path_;
 };
