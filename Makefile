@@ -13,7 +13,7 @@ SEED ?= 1
 
 .PHONY: help setup build package server-packages test nightly release-check interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks \
   bench fuzz asan tsan tidy format btrfs plain planted digests differential kubernetes control-plane helm streams links year fencing \
-  frameworks endurance machine pods power-cuts virtual-threads clean
+  frameworks endurance old-age machine pods power-cuts virtual-threads clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
 define release
@@ -93,6 +93,8 @@ upgrade:
 	@tests/upgrade/upgrade.py --from 32a7e8ae
 	@tests/upgrade/upgrade.py --from d2c842d4
 	@tests/upgrade/upgrade.py --from 0d2668bf
+	@tests/upgrade/upgrade.py --from d147ce02
+	@tests/upgrade/full_disks.py
 	@tests/upgrade/permits.py
 	@tests/upgrade/claims.py
 	@tests/upgrade/backups.py
@@ -237,6 +239,11 @@ endurance:
 	$(call release,all,conclave fleet_languages_worker)
 	cd clients/java && mvn --batch-mode --quiet --activate-profiles checks test-compile
 	@tests/fleet/endurance_test.py $(if $(ENDURANCE_SECONDS),--seconds $(ENDURANCE_SECONDS))
+
+## make old-age   quiet servers with the default sizes live through a year, and must stay small; needs root
+old-age:
+	$(call release,all,conclave stepped_clock)
+	@STEPPED_CLOCK=$(CURDIR)/build/release/tests/oncall/libstepped_clock.so tests/oncall/old_age_test.py
 
 ## make fencing   the recipes of docs/use/fencing.md on real servers; needs micromamba
 fencing:

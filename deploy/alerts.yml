@@ -93,6 +93,15 @@ groups:
           summary: "The server {{ $labels.instance }} lags behind its leader."
           runbook_url: docs/operate/monitoring.md#conclaveserverlagging
 
+      # Each snapshot frees some space, so the shortage may come and go.
+      - alert: ConclaveDiskLow
+        expr: max_over_time(conclave_disk_missing_bytes{job=~"conclave.*"}[5m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The server {{ $labels.instance }} needs {{ $value | humanize1024 }}B more disk space."
+          runbook_url: docs/operate/monitoring.md#conclavedisklow
+
       - alert: ConclaveDiskFull
         expr: conclave_wal_full{job=~"conclave.*"} == 1
         labels:

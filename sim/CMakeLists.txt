@@ -34,7 +34,7 @@ conclave_library(conclave_sim_node
     coordination/queue_worker.cc coordination/session_clients.cc coordination/session_link.cc coordination/session_operator.cc
     namespaces/limits_check.cc namespaces/recount.cc namespaces/suite.cc namespaces/teams.cc node/lock_check.cc node/lock_clients.cc
     coordination/session_owner.cc node/lease_lateness.cc node/node_check.cc node/node_cluster.cc node/node_server.cc
-    node/service_host.cc node/starts_suite.cc node/upkeep_suite.cc spares/check.cc spares/operator.cc spares/suite.cc quorum/suite.cc
+    node/service_host.cc node/space_suite.cc node/starts_suite.cc node/upkeep_suite.cc spares/check.cc spares/operator.cc spares/suite.cc quorum/suite.cc
     schedules/check.cc schedules/runs_check.cc schedules/suite.cc schedules/worker.cc timeline/check.cc timeline/reader.cc
     timeline/suite.cc all/meetings.cc all/suite.cc
   DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto)
@@ -160,6 +160,7 @@ simulated_range(slow slow "--seeds;1-9" "${quorum_range}")
 simulation(slow.twice slow --seeds 1-3 --twice)
 simulation(slow.write_behind_a_campaigning_successor slow --seed 337)
 # Writes must continue with a full disk, during member removal and during shutdown.
+simulated_range(node.space node-space "--seeds;1-8" "--seeds;1-100")
 simulated_range(node.upkeep node-upkeep "--seeds;1-6" "--seeds;1-30")
 simulation(node.upkeep.catch_up node-upkeep --seed 1000161)
 # Spares replace dead voters, while scripts reboot all machines with permits.

@@ -16,6 +16,7 @@
 #include "sim/names/suite.h"
 #include "sim/namespaces/suite.h"
 #include "sim/node/node_suite.h"
+#include "sim/node/space_suite.h"
 #include "sim/node/starts_suite.h"
 #include "sim/node/upkeep_suite.h"
 #include "sim/quorum/suite.h"
@@ -202,6 +203,7 @@ int simulate_main(int argc, char** argv) {
 int main(int argc, char** argv) {
   conclave::sim::add_node_suite();
   conclave::sim::add_upkeep_suite();
+  conclave::sim::add_space_suite();
   conclave::sim::add_starts_suite();
   conclave::sim::add_slow_suite();
   conclave::sim::add_names_suite();

@@ -40,7 +40,7 @@ FEW_SERVER_TESTS = ("commands.history", "interop.access.Verbs", "interop.etcdctl
                     "oncall.backup", "python_client.conformance.threads.Faults")
 # What `make release-check` runs, by the beginnings of the steps' names. It must fit into four hours on two cores.
 RELEASE_STEPS = ("tests.seeds", *(f"{preset}.{part}" for preset in ("asan", "tsan") for part in (*THREADED_FOLDERS, "real_servers")),
-                 "upgrade", "streams", "links", "kubernetes", "control-plane", "helm")
+                 "upgrade", "streams", "links", "kubernetes", "control-plane", "helm", "old-age")
 LOG_LINES_SHOWN = 30
 # A step that is stopped has this long to end its servers, before it is killed.
 STOP_SECONDS = 10
@@ -115,6 +115,7 @@ def all_steps() -> Iterator[Step]:
     yield Step("arm64", "make arm64-test", ALL_CODE)
     yield Step("hostile", "make hostile", ALL_CODE)
     yield Step("endurance", "make endurance", ALL_CODE)
+    yield Step("old-age", "make old-age", ALL_CODE)
     yield Step("machine", "make machine", ALL_CODE)
     yield Step("power-cuts", "make power-cuts", ALL_CODE)
     yield Step("pods", "make pods", ALL_CODE)

@@ -98,6 +98,7 @@ for_all() {
   need_header benchmark/benchmark.h libbenchmark-dev "Google Benchmark"
   need_command spin spin "the model checker Spin"
   need_command mkfs.btrfs btrfs-progs
+  need_file '/usr/lib/*/faketime/libfaketimeMT.so.1' libfaketime libfaketime
   # The client library as others find it, and a resource of its examples.
   need_command pkg-config pkgconf
   need_command sqlite3 sqlite3

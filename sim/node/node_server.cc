@@ -259,7 +259,6 @@ void NodeServer::start_timeline() {
                               .limits = {.bytes_max = knobs_.timeline_bytes},
                               .run_in_background = run_in_background,
                               .send = send_frame,
-                              .free_bytes_min = 4 * knobs_.storage.segment_bytes,
                               .pending_bytes_max = knobs_.timeline_pending_bytes});
 }
 

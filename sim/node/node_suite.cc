@@ -28,7 +28,7 @@ NodeKnobs draw_node_knobs(const SwarmParameters& parameters) {
   knobs.replica.entries_per_turn = kEntries[random.below(3)];
   static constexpr uint64_t kPerDigest[] = {1, 16, 1024};
   knobs.replica.entries_per_digest = kPerDigest[random.below(3)];
-  static constexpr uint64_t kLogBytes[] = {2048, 16'384, 131'072};
+  static constexpr uint64_t kLogBytes[] = {2048, 16'384, uint64_t{4} << 20};
   knobs.replica.snapshot_threshold_bytes = kLogBytes[random.below(3)];
   static constexpr size_t kPending[] = {1, 4096, 65'536};
   knobs.replica.snapshot_bytes_pending_max = kPending[random.below(3)];
@@ -219,6 +219,8 @@ void add_node_suite() {
   suite.coverage_mark_files = {"src/node/"};
   suite.expected_counts = {"calls served by a replica", "election timeouts changed"};
   suite.rare_coverage_marks = {"change_queue_full", "change_passed_by", "leader_disk_full", "leader_unwilling_again",
+                               // The suite node-space demands this mark.
+                               "log_released_for_space",
                                // This suite moves no namespace.
                                "move_renewal_refused",
                                // Only schedules need the wall clocks, and the schedules suite demands this mark.

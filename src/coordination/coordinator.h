@@ -69,7 +69,7 @@ class Coordinator {
   // Call this when a new term has begun or this server has stalled. Clients may have been unable to reach the cluster
   // until now, so the sessions that end next are not to blame.
   void on_outage(Instant now);
-  // Call this on the leader when another voter has returned, and when this server begins to shut down.
+  // Call this on the leader when its term begins, when another voter has returned, and while it shuts down.
   void hasten_clock_ticks(Instant now);
   // When this server starts to lag behind the leader, tick() sends MOVED to the sessions attached at that moment, one
   // stream at a time. Sessions that attach later stay, because their clients found no better server.

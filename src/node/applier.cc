@@ -44,10 +44,11 @@ void Applier::apply_committed(Instant now) {
 }
 
 void Applier::on(Instant now, StateLoaded& result) {
-  if (!snapshotter_.finish_install(result.metadata)) return;
+  if (!snapshotter_.finish_install(result.metadata))
+    return context_.host.store(FreeStateJob{.keyspace = std::move(result.keyspace)});
   const std::vector<RequestId> unknown = write_queue_.abandon_in_flight();
   context_.clients->before_state_replaced();
-  state_.replace(std::move(result.keyspace), result.metadata.last.index);
+  context_.host.store(FreeStateJob{.keyspace = state_.replace(std::move(result.keyspace), result.metadata.last.index)});
   // If this server was removed, or removed and then added again, the snapshot may be the only evidence of it.
   state_.check_if_removed();
   is_mid_command_ = false;

@@ -21,7 +21,7 @@ Replica::Replica(const ReplicaOptions& options, RecoveredState&& recovered,
       driver_(context_, std::move(recovered), *this),
       state_(context_, driver_, std::move(keyspace)),
       settings_(context_, driver_, state_),
-      snapshotter_(context_, driver_, state_),
+      snapshotter_(context_, driver_, state_, disk_budget_),
       write_queue_(context_, driver_, state_, snapshotter_),
       forward_receiver_(context_, driver_),
       lease_manager_(context_, driver_, state_),
@@ -92,6 +92,8 @@ void Replica::on_storage(Instant now, StorageResult result) {
                  [&](const SnapshotContentWritten& body) { snapshotter_.on(now, body); },
                  [&](const SnapshotStored& body) { snapshotter_.on(now, body); },
                  [&](const SnapshotNotStored& body) { snapshotter_.on(now, body); },
+                 [&](const SnapshotVerified& body) { snapshotter_.on(now, body); },
+                 [&](const SpaceMeasured& body) { disk_budget_.on(now, body); },
                  [&](ChunkRead& body) { snapshotter_.on(now, body); },
                  [&](const ChunkStored& body) { snapshotter_.on(now, body); },
                  [&](StateLoaded& body) { applier_.on(now, body); },
@@ -136,6 +138,7 @@ void Replica::flush(Instant now) {
   applier_.apply_committed(now);
   read_queue_.recheck_unknown_leases(now);
   read_queue_.serve_ready_reads();
+  disk_budget_.measure_if_due(now);
   snapshotter_.start_if_due(now);
   snapshotter_.write_next_slice();
   driver_.persist_commit_index(now);

@@ -17,6 +17,7 @@
 
 #include "node/applier.h"
 #include "node/common/applied_state.h"
+#include "node/common/disk_budget.h"
 #include "node/common/lease_clock.h"
 #include "node/common/raft_driver.h"
 #include "node/common/replica_context.h"
@@ -136,6 +137,7 @@ class Replica final : private RaftDriver::Listener {
     return is_serving_replica(id) && is_marked_as_spare(keyspace(), id) &&
            upkeep_.record().replacement_of(id) == nullptr;
   }
+  [[nodiscard]] const DiskBudget& disk_budget() const { return disk_budget_; }
   [[nodiscard]] const Upkeep& upkeep() const { return upkeep_; }
   // Returns true if this server was removed from the cluster while running. It then refuses all requests.
   [[nodiscard]] bool is_removed() const { return state_.is_removed(); }
@@ -155,6 +157,7 @@ class Replica final : private RaftDriver::Listener {
   RaftDriver driver_;
   AppliedState state_;
   ClusterSettings settings_;
+  DiskBudget disk_budget_{context_, driver_, state_};
   Snapshotter snapshotter_;
   WriteQueue write_queue_;
   ForwardReceiver forward_receiver_;

@@ -126,8 +126,13 @@ void PersistentState::on(const Compact& input) {
   // The driver can only have taken a snapshot of committed entries.
   ASSERT_CMP(input.metadata.last.index, <=, commit_);
   ASSERT_CMP(input.keep_from, <=, input.metadata.last.index.next());
-  if (input.metadata.last.index <= snapshot_.last.index) return;
-  previous_snapshot_ = std::exchange(snapshot_, input.metadata);
+  if (input.metadata.last.index > snapshot_.last.index) {
+    previous_snapshot_ = std::exchange(snapshot_, input.metadata);
+  } else if (input.keep_from == snapshot_.last.index.next()) {
+    drop_previous_snapshot();
+  } else {
+    return;
+  }
   LogIndex keep_from = std::max(input.keep_from, log_.first_index());
   if (log_.has_gap() && log_.last_contiguous_index() < input.metadata.last.index)
     keep_from = input.metadata.last.index.next();

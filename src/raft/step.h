@@ -82,7 +82,8 @@ struct FrameArriving {
 };
 
 // Reports that the snapshot described by `metadata` is durable, so entries before `keep_from` can be discarded. The
-// driver keeps two snapshots, and the log reaches back to the older one.
+// driver keeps two snapshots, and the log reaches back to the older one. To give up the older one, it reports the
+// newest again and keeps no entry of it.
 struct Compact {
   SnapshotMetadata metadata;
   LogIndex keep_from;

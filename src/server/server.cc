@@ -424,7 +424,10 @@ void ServerProcess::check_peer_refusals() {
 
 void ServerProcess::poll_monitors() {
   storage_->log_slow_writes(clock_.now());
-  if (replica_ != nullptr) storage_->poll_catch_up(loop_.now(), *replica_);
+  if (replica_ != nullptr) {
+    storage_->poll_catch_up(loop_.now(), *replica_);
+    storage_->log_low_space(loop_.now(), replica_->disk_budget());
+  }
   if (const auto line =
           connection_limits_.poll(loop_.now(), ports_.client_port().port_counts(), peers_->links().port_counts())) {
     log_warning("connections_refused", *line);
@@ -465,6 +468,10 @@ v1::ServerCondition ServerProcess::condition() const {
     condition.set_unreadable_data(doubt->error);
   } else {
     storage_->describe(loop_.now(), condition);
+  }
+  if (const auto free = replica_ ? replica_->disk_budget().free_bytes() : std::nullopt) {
+    condition.set_disk_free_bytes(*free);
+    condition.set_disk_missing_bytes(replica_->disk_budget().missing_bytes());
   }
   if (backups_ != nullptr) *condition.mutable_backups() = backups_->condition();
   if (const Duration lag = replica_ ? replica_->lag(loop_.now()) : Duration::max(); lag != Duration::max()) {

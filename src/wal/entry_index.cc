@@ -52,4 +52,10 @@ std::optional<uint64_t> EntryIndex::oldest_segment_sequence() const {
   return oldest;
 }
 
+LogIndex EntryIndex::last_through_segment(uint64_t sequence) const {
+  const auto after =
+      std::ranges::partition_point(runs_, [&](const Run& run) { return run.location.sequence <= sequence; });
+  return after == runs_.begin() ? LogIndex() : std::prev(after)->first + (std::prev(after)->count - 1);
+}
+
 }  // namespace conclave::wal

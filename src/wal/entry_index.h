@@ -32,6 +32,8 @@ class EntryIndex {
   [[nodiscard]] std::optional<BatchLocation> find(LogIndex index) const;
   // Returns the sequence number of the oldest segment that holds an entry, or nullopt if the index is empty.
   [[nodiscard]] std::optional<uint64_t> oldest_segment_sequence() const;
+  // Returns the last entry that was appended to this segment or an earlier one, or zero.
+  [[nodiscard]] LogIndex last_through_segment(uint64_t sequence) const;
 
  private:
   struct Run {

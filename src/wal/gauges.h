@@ -23,6 +23,7 @@ class WriteGauge {
     if (began == 0) return;
     const int64_t took = to_nanoseconds(now) + 1 - began;
     last_duration_ns_.store(took, std::memory_order_relaxed);
+    last_ended_at_ns_.store(to_nanoseconds(now), std::memory_order_relaxed);
     size_t bucket = 0;
     while (bucket < kBucketCount && Duration(took) > kFirstBucketBound * (int64_t{1} << bucket)) ++bucket;
     bucket_counts_[bucket].fetch_add(1, std::memory_order_relaxed);
@@ -37,6 +38,9 @@ class WriteGauge {
   }
   // Returns the duration of the last completed write.
   [[nodiscard]] Duration last() const { return Duration(last_duration_ns_.load(std::memory_order_relaxed)); }
+  [[nodiscard]] Duration time_since_last(Instant now) const {
+    return Duration(to_nanoseconds(now) - last_ended_at_ns_.load(std::memory_order_relaxed));
+  }
   // Returns the number of writes in one bucket. The counts are not cumulative.
   [[nodiscard]] uint64_t count(size_t bucket) const { return bucket_counts_[bucket].load(std::memory_order_relaxed); }
   // Returns the total duration of all completed writes.
@@ -45,6 +49,7 @@ class WriteGauge {
  private:
   std::atomic<int64_t> started_at_ns_{0};
   std::atomic<int64_t> last_duration_ns_{0};
+  std::atomic<int64_t> last_ended_at_ns_{0};
   std::array<std::atomic<uint64_t>, kBucketCount + 1> bucket_counts_{};
   std::atomic<int64_t> total_duration_ns_{0};
 };
@@ -52,13 +57,15 @@ class WriteGauge {
 // The log's disk usage as of its last operation.
 class SpaceGauge {
  public:
-  void set(uint64_t live_bytes, uint64_t spare_bytes, bool full) {
+  void set(uint64_t live_bytes, uint64_t spare_bytes, uint64_t missing_spare_bytes, bool full) {
     live_bytes_.store(live_bytes, std::memory_order_relaxed);
     spare_bytes_.store(spare_bytes, std::memory_order_relaxed);
+    missing_spare_bytes_.store(missing_spare_bytes, std::memory_order_relaxed);
     full_.store(full, std::memory_order_relaxed);
   }
   [[nodiscard]] uint64_t live_bytes() const { return live_bytes_.load(std::memory_order_relaxed); }
   [[nodiscard]] uint64_t spare_bytes() const { return spare_bytes_.load(std::memory_order_relaxed); }
+  [[nodiscard]] uint64_t missing_spare_bytes() const { return missing_spare_bytes_.load(std::memory_order_relaxed); }
   [[nodiscard]] bool full() const { return full_.load(std::memory_order_relaxed); }
   // Records whether the last attempt to store a snapshot failed because the disk was full.
   void set_snapshot_out_of_space(bool waits) { snapshot_out_of_space_.store(waits, std::memory_order_relaxed); }
@@ -68,6 +75,7 @@ class SpaceGauge {
   std::atomic<bool> snapshot_out_of_space_{false};
   std::atomic<uint64_t> live_bytes_{0};
   std::atomic<uint64_t> spare_bytes_{0};
+  std::atomic<uint64_t> missing_spare_bytes_{0};
   std::atomic<bool> full_{false};
 };
 

@@ -226,6 +226,7 @@ Status Log::recycle_released_segments() {
 Status Log::begin_segment(uint32_t slot) {
   ASSIGN_OR_RETURN(active_segment_file_, open_for_writing(slot));
   next_sector_ = 0;
+  is_segment_used_up_ = false;
   last_batch_confirmed_ = true;
   return {};
 }
@@ -241,6 +242,7 @@ Status Log::roll_segment(Urgency urgency) {
   const size_t untouchable = urgency == Urgency::kUrgent ? 0 : options_.reserve_segments;
   if (spare_slots_.size() <= untouchable) {
     REACHED(wal_full);
+    is_segment_used_up_ = true;
     return fail(ErrorCode::kNoSpace, "no space for another segment of {} bytes", manifest_.segment_bytes);
   }
   if (spare_slots_.size() <= options_.reserve_segments) REACHED(wal_reserve_used);
@@ -289,6 +291,16 @@ Status Log::reclaim_released_segments() {
   if (needs_spare_segments()) RETURN_IF_ERROR(fail_if_fatal(recycle_released_segments()));
   if (!needs_spare_segments()) disk_full_ = false;
   return {};
+}
+
+Result<bool> Log::give_up_spare_segments(uint64_t bytes) {
+  uint64_t count = (bytes + manifest_.segment_bytes - 1) / manifest_.segment_bytes;
+  if (spare_slots_.size() < options_.reserve_segments + count) return false;
+  for (; count > 0; --count) {
+    RETURN_IF_ERROR(fail_if_fatal(disk_.remove(segment_path(spare_slots_.back()))));
+    spare_slots_.pop_back();
+  }
+  return true;
 }
 
 Result<bool> Log::maintain_spare_segments() {
@@ -387,7 +399,33 @@ Space Log::space() const {
     space.live_bytes += segment.sealed ? uint64_t{segment.end_sector} * kSectorBytes : manifest_.segment_bytes;
   }
   space.full = disk_full_;
+  if (disk_full_ && needs_spare_segments())
+    space.missing_spare_bytes = (options_.reserve_segments + 1) * manifest_.segment_bytes - space.spare_bytes;
   return space;
+}
+
+LogExtent Log::extent(GroupId group) const {
+  const auto& [state, index] = groups_.at(group);
+  LogExtent extent{.snapshot = state.snapshot_last.index};
+  const std::optional<BatchLocation> first = index.find(extent.snapshot.next());
+  if (!first) return extent;
+  if (first->sequence < manifest_.segments.back().sequence || is_segment_used_up_)
+    extent.end_of_segment = index.last_through_segment(first->sequence);
+  const std::optional<BatchLocation> last = index.find(std::min(state.commit, state.last.index));
+  if (!last || state.commit <= extent.snapshot || last->sequence < first->sequence) return extent;
+  uint64_t sectors = last->start_sector + last->sectors;
+  for (const ManifestSegment& segment : manifest_.segments) {
+    if (segment.sequence >= first->sequence && segment.sequence < last->sequence) sectors += segment.end_sector;
+  }
+  extent.committed_bytes = (sectors - std::min<uint64_t>(sectors, first->start_sector)) * kSectorBytes;
+  return extent;
+}
+
+bool Log::would_free_segment(GroupId group, LogIndex through) const {
+  const auto found = groups_.find(group);
+  if (found == groups_.end() || through <= found->second.state.released_through) return false;
+  const EntryIndex& index = found->second.index;
+  return through >= index.last_through_segment(index.oldest_segment_sequence().value_or(0));
 }
 
 const GroupState* Log::state(GroupId group) const {

@@ -71,9 +71,18 @@ struct Recovery {
 struct Space {
   uint64_t live_bytes = 0;   // the size of the segments in use
   uint64_t spare_bytes = 0;  // the size of the spare segments
+  uint64_t missing_spare_bytes = 0;  // what a full log needs to accept all writes again
   uint32_t live_segments = 0;
   uint32_t spare_segments = 0;
   bool full = false;  // no space for another segment, so normal batches fail once the current segment fills
+};
+
+// What a group's log takes on disk since its last snapshot. It follows from positions, so a restart does not lose it.
+struct LogExtent {
+  LogIndex snapshot;
+  uint64_t committed_bytes = 0;  // from the snapshot to the commit index, with all padding and marks
+  LogIndex end_of_segment;       // a snapshot from this index on would free another segment; zero if none would
+  friend bool operator==(const LogExtent&, const LogExtent&) = default;
 };
 
 class Log {
@@ -113,12 +122,19 @@ class Log {
   void finish_spare_request(uint32_t slot, bool is_created);
   // Recycles released segments if there are too few spares. Call it between writes.
   [[nodiscard]] Status reclaim_released_segments();
+  // Recycles or deletes the released segments, however many spares there are.
+  [[nodiscard]] Status free_released_segments() { return fail_if_fatal(recycle_released_segments()); }
+  // Deletes spares beyond the reserve, but only if that frees `bytes`. Returns whether it has.
+  [[nodiscard]] Result<bool> give_up_spare_segments(uint64_t bytes);
 
   // Reads the entries in [from, to], stopping at a hole or at `bytes_max` but returning at least one. Fails with
   // kOutOfRange if `from` is not in the log, or with kUnreadable if that entry is damaged.
   [[nodiscard]] Result<std::vector<Entry>> read(GroupId group, LogIndex from, LogIndex to, uint64_t bytes_max);
 
   [[nodiscard]] Space space() const;
+  [[nodiscard]] LogExtent extent(GroupId group) const;
+  // Returns whether the group would need fewer segments after releasing the entries up to `through`.
+  [[nodiscard]] bool would_free_segment(GroupId group, LogIndex through) const;
   // Equivalent to space().full, but cheap enough to call after every write.
   [[nodiscard]] bool full() const { return disk_full_; }
   // Returns null for an unknown group.
@@ -173,6 +189,7 @@ class Log {
   bool disk_full_ = false;
 
   std::unique_ptr<env::File> active_segment_file_;  // the newest segment
+  bool is_segment_used_up_ = false;                 // a batch did not fit into it, and there was no other
   uint32_t next_sector_ = 0;                        // the offset of the next batch in that segment
   uint64_t next_batch_number_ = 1;
   uint64_t previous_batch_number_ = 0;

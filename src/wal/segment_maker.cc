@@ -19,7 +19,8 @@ std::string unfinished_path(uint32_t slot) {
 Status SegmentMaker::begin(uint32_t slot) {
   ASSIGN_OR_RETURN(const uint64_t free, disk_.free_bytes());
   if (free < segment_bytes_) {
-    return fail(ErrorCode::kNoSpace, "{} bytes are free, a segment takes {}", free, segment_bytes_);
+    return fail(ErrorCode::kNoSpace, "{} bytes are free, a segment takes {}; add at least {} bytes", free,
+                segment_bytes_, segment_bytes_ - free);
   }
   bytes_written_ = 0;
   write_back_ = {};

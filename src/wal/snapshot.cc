@@ -155,7 +155,11 @@ Result<std::unique_ptr<SnapshotWriter>> SnapshotWriter::begin(env::Disk& disk, c
   ASSIGN_OR_RETURN(writer->file_, recreate_file(disk, unfinished_path(writer->name_)));
   encode_snapshot_header(header, writer->encoded_bytes_);
   writer->checksum_seed_ = snapshot_checksum_seed(writer->encoded_bytes_);
-  RETURN_IF_ERROR(writer->write_encoded_bytes());
+  if (Status written = writer->write_encoded_bytes(); !written) {
+    // Each attempt has another name, so a full disk would collect empty files.
+    if (written.error().code == ErrorCode::kNoSpace) RETURN_IF_ERROR(writer->abandon());
+    return std::unexpected(std::move(written).error());
+  }
   return writer;
 }
 
@@ -191,13 +195,23 @@ Status SnapshotWriter::append(ByteView content) {
   return {};
 }
 
-Result<SnapshotName> SnapshotWriter::finish() {
+Status SnapshotWriter::seal() {
   if (!pending_content_.empty()) RETURN_IF_ERROR(write_block(pending_content_));
   pending_content_.clear();
   encode_snapshot_footer(footer_, checksum_seed_, encoded_bytes_);
   RETURN_IF_ERROR(write_encoded_bytes());
   RETURN_IF_ERROR(file_->sync());
+  file_->drop_cache(0, offset_);  // so that reading it back tests the disk
   file_.reset();
+  return {};
+}
+
+Result<std::unique_ptr<SnapshotReader>> SnapshotWriter::read_back() {
+  return SnapshotReader::open_path(disk_, unfinished_path(name_));
+}
+
+Result<SnapshotName> SnapshotWriter::finish() {
+  if (file_ != nullptr) RETURN_IF_ERROR(seal());
   RETURN_IF_ERROR(disk_.rename(unfinished_path(name_), snapshot_path(name_)));
   RETURN_IF_ERROR(disk_.sync_directory(kSnapshotDirectory));
   return name_;

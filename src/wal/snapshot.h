@@ -45,6 +45,8 @@ struct SnapshotSurvey;
 [[nodiscard]] Result<SnapshotName> prune_snapshots(env::Disk& disk, GroupId group, LogIndex newest,
                                                    size_t kept = kSnapshotsKept);
 
+class SnapshotReader;
+
 // Writes a snapshot file from pieces of any size, buffering one block.
 class SnapshotWriter {
  public:
@@ -52,6 +54,9 @@ class SnapshotWriter {
   [[nodiscard]] static Result<std::unique_ptr<SnapshotWriter>> begin(env::Disk& disk, const SnapshotHeader& header,
                                                                      bool compress);
   [[nodiscard]] Status append(ByteView content);
+  // Completes and syncs the file under its temporary name, so that it can be read back before finish().
+  [[nodiscard]] Status seal();
+  [[nodiscard]] Result<std::unique_ptr<SnapshotReader>> read_back();
   // Makes the file durable under its final name, replacing any existing file.
   [[nodiscard]] Result<SnapshotName> finish();
   // Deletes the partial file.

@@ -132,6 +132,7 @@ void Cluster::crash(Server& server) {
   server.results.clear();
   server.is_replaced = false;
   server.disk = std::make_unique<sim::TraceDisk>(*crash_image_);
+  server.disk->set_capacity(server.capacity);
   crash_image_.reset();
   restart_at_ = now_ + plan_->down;
   std::erase_if(pending_, [&](const auto& request) { return request.second.at == server.id; });
@@ -343,7 +344,15 @@ void Cluster::work_disk(Server& server) {
     server.wants_idle = more && (*more || server.storage->needs_idle_mark());
   }
   if (server.id == options_.victim && crash_image_) return crash(server);
-  if (!worked) report_violation(server, "its disk failed: " + worked.error().message);
+  if (!worked && worked.error().code != ErrorCode::kNoSpace)
+    report_violation(server, "its disk failed: " + worked.error().message);
+}
+
+void Cluster::leave_free(NodeId id, uint64_t bytes) {
+  Server& server = servers_.at(id);
+  server.capacity = bytes;
+  for (const auto& [path, content] : server.disk->current().files) server.capacity += content.size();
+  server.disk->set_capacity(server.capacity);
 }
 
 // ---- Links ----

@@ -88,6 +88,10 @@ class Cluster {
   [[nodiscard]] bool run_until(const std::function<bool()>& holds, Duration most);
   void run_for(Duration duration);
 
+  // From now on, also after crashes, the server's disk has only this much more than it uses.
+  void leave_free(NodeId id, uint64_t bytes);
+  [[nodiscard]] uint64_t free_bytes(NodeId id) const { return servers_.at(id).disk->free_bytes().value(); }
+
   // ---- Links ----
   void cut_off(NodeId id);
   void reconnect(NodeId id);
@@ -149,6 +153,7 @@ class Cluster {
     bool is_replaced = false;
     const keyspace::Keyspace* keyspace_before = nullptr;  // the keyspace that the last snapshot replaced
     bool is_cut_off = false;
+    uint64_t capacity = UINT64_MAX;
     Promises promises;
     // The last write known to be durable, and the writes submitted after it.
     LogStateAtWrite durable;

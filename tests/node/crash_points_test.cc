@@ -402,6 +402,44 @@ TEST(CrashPoints, SnapshotOfAFollower) {
   enumerate(own_snapshot("snapshot, follower", kSecond));
 }
 
+// The victim has two snapshots and much log when its disk runs out. It gives up the older snapshot, releases the log
+// through the newer one, and then does the same with a third.
+Scenario free_space(std::string name, uint64_t voters, NodeId victim) {
+  Scenario scenario{.name = std::move(name),
+                    .options = small_cluster_options(victim),
+                    .images_min = 50,
+                    .snapshots_min = 2,
+                    .required_marks = {"log_released_for_space", "wal_segments_released"}};
+  scenario.options.voters = voters;
+  scenario.options.replica.snapshot_threshold_bytes = 3000;
+  auto& steps = scenario.steps;
+  steps.push_back(start_servers(voters));
+  for (int number = 1; number <= 2; ++number) {
+    steps.push_back(write(kFirst, number, 3000));
+    steps.push_back(rest(milliseconds(200)));
+  }
+  add_writes(steps, kFirst, 3, 30, 10);
+  steps.push_back(rest(milliseconds(200)));
+  scenario.first_crash_step = steps.size();
+  steps.push_back({.name = "short of space",
+                   .act = [victim](Cluster& cluster) { cluster.leave_free(victim, 2000); },
+                   .is_done =
+                       [victim](const Cluster& cluster) {
+                         return cluster.replica(victim).counters().snapshots_taken == 3 && cluster.is_quiet() &&
+                                cluster.free_bytes(victim) > 5 * wal::kSegmentBytesMin;
+                       }});
+  steps.push_back(write(kFirst, 31, 10));
+  steps.push_back(await_convergence());
+  return scenario;
+}
+
+TEST(CrashPoints, FreeingSpaceAlone) {
+  enumerate(free_space("freeing space, alone", 1, kFirst));
+}
+TEST(CrashPoints, FreeingSpaceOnAFollower) {
+  enumerate(free_space("freeing space, follower", 3, kSecond));
+}
+
 // Takes a snapshot that is written in several pieces, interleaved with log writes.
 Scenario large_snapshot(std::string name, NodeId victim) {
   Scenario scenario{.name = std::move(name),

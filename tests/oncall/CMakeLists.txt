@@ -34,4 +34,16 @@ conclave_long_tests(oncall.advice oncall.cut_off oncall.full_disk oncall.hanging
 add_test(NAME oncall.unattended COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/unattended_test.py --conclave $<TARGET_FILE:conclave>)
 set_tests_properties(oncall.unattended PROPERTIES TIMEOUT 900 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 conclave_long_tests(oncall.unattended)
+# These measure memory, which a sanitizer changes.
+if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
+  add_test(NAME oncall.low_space COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/low_space_test.py --conclave $<TARGET_FILE:conclave>)
+  set_tests_properties(oncall.low_space PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77)
+  # `make old-age` runs the whole year.
+  add_library(stepped_clock MODULE stepped_clock.cc)
+  add_test(NAME oncall.old_age
+    COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/old_age_test.py --conclave $<TARGET_FILE:conclave> --days 31 --minutes 10)
+  set_tests_properties(oncall.old_age PROPERTIES TIMEOUT 900 SKIP_RETURN_CODE 77 PROCESSORS 4
+    ENVIRONMENT STEPPED_CLOCK=$<TARGET_FILE:stepped_clock>)
+  conclave_long_tests(oncall.low_space oncall.old_age)
+endif()
 add_test(NAME oncall.advice_is_tested COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/check_advice_is_tested.py)

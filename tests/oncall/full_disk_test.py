@@ -7,20 +7,16 @@ full_disk_test.py [--conclave BINARY] [unittest's arguments]
 """
 import base64
 import contextlib
-import ctypes
-import os
-import subprocess
-import sys
 import time
 
+import own_disks
 from sick_voter import BesideASickVoter
 
-from harness import HOST, SKIPPED, cluster, suite, use_full_size_servers
+from harness import HOST, cluster, suite, use_full_size_servers
 from harness.calls import fetch
 from harness.codes import UNAVAILABLE
 from harness.wait import wait_until
 
-CLONE_NEWNS = 0x00020000
 DISK = "500m"
 VALUE = base64.b64encode(bytes(80_000)).decode()
 # Seconds: a second is what is promised, on a machine that has nothing else to do.
@@ -30,12 +26,7 @@ LIMIT = 5
 class FullDisk(BesideASickVoter):
     def setUp(self):
         super().setUp()
-        for server in self.servers:
-            server.data.mkdir()
-            subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK},mode=700", "tmpfs", str(server.data)], check=True, timeout=30)
-            # Cleanups run backwards: the servers are gone by then.
-            self.addCleanup(subprocess.run, ["umount", "--lazy", str(server.data)], timeout=30, check=False)
-        self.addCleanup(self.cluster.close)
+        own_disks.mount_disks(self, self.cluster, DISK)
 
     def filler(self, server):
         return server.data / "somebody-elses"
@@ -137,8 +128,5 @@ class FullDisk(BesideASickVoter):
 
 if __name__ == "__main__":
     use_full_size_servers()
-    if os.geteuid() != 0 or ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS) != 0:
-        print("SKIPPED: disks of its own need root")
-        sys.exit(SKIPPED)
-    subprocess.run(["mount", "--make-rprivate", "/"], check=True, timeout=30)
+    own_disks.enter_mount_namespace()
     suite.main()

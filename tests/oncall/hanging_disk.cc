@@ -1,4 +1,5 @@
 // Preloaded into a server, this makes its writes and syncs hang for as long as the file that HANG_WHILE names exists.
+// While that of SLOW_WHILE exists, each takes 0.7 s.
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -9,6 +10,8 @@ namespace {
 void hang() {
   static const char* const flag_file = secure_getenv("HANG_WHILE");
   while (flag_file != nullptr && access(flag_file, F_OK) == 0) usleep(10'000);
+  static const char* const slow_file = secure_getenv("SLOW_WHILE");
+  if (slow_file != nullptr && access(slow_file, F_OK) == 0) usleep(700'000);
 }
 
 }  // namespace

@@ -42,6 +42,20 @@ class HangingDisk(BesideASickVoter):
         self.expect_the_others_to_be_needed(sick, f"{sick.name} does not ")
         self.expect_it_can_be_taken_out(sick)
 
+    def test_a_disk_that_was_slow_is_not_called_slow_for_ever_in_a_quiet_cluster(self):
+        self.cluster.start()
+        leader = self.cluster.leader()
+        sick = next(server for server in self.servers if server is not leader)
+        # Every write takes 0.7 s, down to the last mark of the idle log.
+        sick.stop()
+        self.cluster.environment = {"SLOW_WHILE": str(self.flag(sick).with_suffix(".slow"))}
+        self.start(sick)
+        self.cluster.wait_healthy()
+        self.flag(sick).with_suffix(".slow").touch()
+        call(leader, "/v3/kv/put", key="YQ==")
+        wait_until("it is called slow", lambda: "disk_slow" in self.findings(code=None))
+        wait_until("that ends without a write", lambda: "disk_slow" not in self.findings(code=None), limit=90, pause=1)
+
     def test_steps_in_a_quiet_cluster(self):
         self.cluster.start()
         self.check_steps()

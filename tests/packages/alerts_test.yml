@@ -157,6 +157,21 @@ tests:
               summary: "The server n1 is near its memory limit and refuses new data."
               runbook_url: docs/operate/monitoring.md#conclavememoryshort
 
+  - name: A shortage of disk space is reported with its size, until it has been over for five minutes
+    interval: 1m
+    input_series:
+      - {series: 'conclave_disk_missing_bytes{job="conclave", instance="n1"}', values: 0 104857600 0x10}
+    alert_rule_test:
+      - {alertname: ConclaveDiskLow, eval_time: 0m, exp_alerts: []}
+      - alertname: ConclaveDiskLow
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, instance: n1}
+            exp_annotations:
+              summary: "The server n1 needs 100MiB more disk space."
+              runbook_url: docs/operate/monitoring.md#conclavedisklow
+      - {alertname: ConclaveDiskLow, eval_time: 8m, exp_alerts: []}
+
   - name: A full disk is reported at once
     interval: 1m
     input_series:

@@ -407,7 +407,12 @@ std::string metrics_text(Context& context, const SessionsHost& sessions, Duratio
   add("compacted_revision", "gauge", "The oldest readable revision, or -1 if none was compacted.",
       keyspace.compacted_revision());
   add("store_bytes", "gauge", "Memory used by keys, values and their history.", keyspace.store().used_bytes());
-  add("history_bytes", "gauge", "Memory used by replaced and deleted values.", keyspace.store().history_bytes());
+  add("history_bytes", "gauge", "Memory used by replaced values and deleted keys.", keyspace.store().history_bytes());
+  if (const std::optional<uint64_t> free = replica.disk_budget().free_bytes()) {
+    add("disk_free_bytes", "gauge", "The free space on the disk of the data directory.", *free);
+    add("disk_missing_bytes", "gauge", "The space that should be added to that disk, or 0 if it has enough.",
+        replica.disk_budget().missing_bytes());
+  }
   add("leases", "gauge", "Existing leases, including those of sessions.", keyspace.tables().leases().size());
   out += "# HELP conclave_alarms Active alarms, by kind.\n# TYPE conclave_alarms gauge\n";
   for (const AlarmKind kind : {AlarmKind::kNoSpace, AlarmKind::kCorrupt}) {

@@ -362,7 +362,6 @@ class FloodedHistory : private TimelineFolder, public Neighbours {
                 .run_in_background = [this](const auto& work,
                                             const auto& done) { jobs_.insert(jobs_.end(), {work, done}); },
                 .send = [](NodeId, const std::string&) { return false; },
-                .free_bytes_min = 0,
                 .pending_bytes_max = 100'000});
     cluster_.advance(1s);
     started_at_ = cluster_.keyspace(server_id_).applied().value();

@@ -108,6 +108,7 @@ void SessionsHost::update_leader_term() {
   const Term leading = leads ? term : Term();
   if (leading == leader_term_) return;
   leader_term_ = leading;
+  coordinator_.hasten_clock_ticks(context_.now());
   call_into_sessions([this](Instant) { coordinator_.set_leading(leader_term_); });
 }
 

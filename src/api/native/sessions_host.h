@@ -17,8 +17,8 @@
 #include "conclave/v1/session.pb.h"
 #include "coordination/coordinator.h"
 #include "keyspace/interface.h"
-#include "node/replica.h"
 #include "node/health/returning_voters.h"
+#include "node/replica.h"
 
 namespace conclave::api {
 

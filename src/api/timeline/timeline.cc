@@ -304,10 +304,11 @@ void Timeline::Impl::on_timer(Instant now) {
 std::shared_ptr<Timeline::Impl::StoreJob> Timeline::Impl::make_job() {
   auto job = std::make_shared<StoreJob>();
   job->batches = recorder_.take_batches();
-  job->circumstances = {.now_ms = context_.wall_milliseconds(),
-                        .current_ms = current_ms_,
-                        .generation = generation(),
-                        .free_bytes_min = options_.free_bytes_min + 2 * context_.keyspace().store().used_bytes()};
+  job->circumstances = {
+      .now_ms = context_.wall_milliseconds(),
+      .current_ms = current_ms_,
+      .generation = generation(),
+      .free_bytes_min = context_.replica().disk_budget().free_bytes_asked_of_timeline(context_.now())};
   job->circumstances.is_clock_steady = wall_clock_.is_steady(context_.now(), job->circumstances.now_ms);
   return job;
 }

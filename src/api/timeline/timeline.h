@@ -40,7 +40,6 @@ struct TimelineOptions {
   // Returns false if there is no link to the peer.
   std::function<bool(NodeId to, std::string frame)> send;
   bool is_restored = false;  // the cluster begins with the state of a restore, a recovery or an import
-  uint64_t free_bytes_min = uint64_t{256} << 20;  // left to the log, in addition to the room for two snapshots
   size_t pending_bytes_max = size_t{16} << 20;
 };
 

@@ -32,7 +32,6 @@ class Timers final : public Primitive {
   // shortest interval again.
   void hasten_ticks(Instant now) { hastened_at_ = now; }
 
-  void on_outage(Instant now) override { hasten_ticks(now); }
   void on_applied(Instant now, const keyspace::Applied& applied) override;
   void rebuild() override;
   void set_leader_term(Term term) override;

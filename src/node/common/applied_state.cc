@@ -19,10 +19,12 @@ AppliedState::AppliedState(const ReplicaContext& context, const RaftDriver& driv
   keyspace_->set_response_options({.origin = options_.raft.self, .boot = options_.raft.boot});
 }
 
-void AppliedState::replace(std::unique_ptr<keyspace::Keyspace> keyspace, LogIndex applied) {
-  keyspace_ = std::move(keyspace);
+std::unique_ptr<keyspace::Keyspace> AppliedState::replace(std::unique_ptr<keyspace::Keyspace> keyspace,
+                                                          LogIndex applied) {
+  keyspace_.swap(keyspace);
   keyspace_->set_response_options({.origin = options_.raft.self, .boot = options_.raft.boot});
   applied_ = applied;
+  return keyspace;
 }
 
 void AppliedState::check_if_removed() {

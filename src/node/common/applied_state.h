@@ -23,7 +23,8 @@ class AppliedState {
 
   void set_applied(LogIndex index) { applied_ = index; }
   void set_applied_term(Term term) { applied_term_ = term; }
-  void replace(std::unique_ptr<keyspace::Keyspace> keyspace, LogIndex applied);
+  // Returns the old keyspace.
+  std::unique_ptr<keyspace::Keyspace> replace(std::unique_ptr<keyspace::Keyspace> keyspace, LogIndex applied);
   void check_if_removed();
 
  private:

@@ -120,8 +120,10 @@ void RaftDriver::process_output(Instant now) {
     for (size_t i = 0; i < output_.write->entries.size(); ++i) bytes += output_.write->entries[i].payload.size();
     unsynced_writes_.emplace_back(last_write_, bytes);
     unsynced_bytes_ += bytes;
-    host_.store(PersistJob{
-        .group = options_.raft.group, .sequence = output_.write->sequence, .batch = make_batch(*output_.write, now)});
+    host_.store(PersistJob{.group = options_.raft.group,
+                           .sequence = output_.write->sequence,
+                           .batch = make_batch(*output_.write, now),
+                           .releases_through = output_.write->snapshot ? output_.write->keep_from.prev() : LogIndex()});
   }
   if (output_.install || output_.chunk) listener_.on_snapshot_received(output_);
   for (const raft::OutgoingMessage& outgoing : output_.messages) {

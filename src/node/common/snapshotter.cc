@@ -21,10 +21,11 @@ constexpr uint64_t kSnapshotBytesPerBulkByte = 3;
 
 }  // namespace
 
-Snapshotter::Snapshotter(ReplicaContext& context, RaftDriver& driver, AppliedState& state)
+Snapshotter::Snapshotter(ReplicaContext& context, RaftDriver& driver, AppliedState& state, DiskBudget& disk_budget)
     : context_(context),
       driver_(driver),
       state_(state),
+      disk_budget_(disk_budget),
       options_(context.options),
       host_(context.host),
       raft_(driver.raft()) {}
@@ -47,8 +48,17 @@ void Snapshotter::record_bulk_sent(size_t bytes) {
 }
 
 void Snapshotter::start_if_due(Instant now) {
-  if (snapshot_in_progress_ || pending_install_ || state_.keyspace().is_busy() || now < snapshot_not_before_) return;
-  if (!must_retake_snapshot_ && bytes_applied_since_snapshot_ < threshold_bytes()) return;
+  if (pending_install_) return;
+  disk_budget_.drop_fallback_if_due();
+  if (snapshot_in_progress_ || state_.keyspace().is_busy() || now < snapshot_not_before_) return;
+  // The commands' bytes are what the log takes in memory. On disk, one small write at a time takes far more.
+  const uint64_t threshold = threshold_bytes();
+  if (!must_retake_snapshot_ && bytes_applied_since_snapshot_ < threshold &&
+      !disk_budget_.is_snapshot_due(now, threshold)) {
+    return;
+  }
+  // A restart can use only a snapshot that the log on disk reaches, and this one would delete the last such.
+  if (raft_.status().durable < raft_.snapshot().last.index) return;
   // A snapshot must record the membership, so a newly joined server cannot take one until it knows the membership.
   const Membership& membership = raft_.membership_at(state_.applied());
   if (membership.empty()) return;
@@ -58,7 +68,8 @@ void Snapshotter::start_if_due(Instant now) {
   must_retake_snapshot_ = false;
   snapshot_in_progress_.emplace(
       LocalSnapshot{.metadata = metadata, .reader = std::make_unique<keyspace::SnapshotReader>(state_.keyspace())});
-  host_.store(SnapshotBeginJob{.group = options_.raft.group, .metadata = metadata});
+  host_.store(
+      SnapshotBeginJob{.group = options_.raft.group, .metadata = metadata, .bytes_max = disk_budget_.state_bytes()});
 }
 
 void Snapshotter::write_next_slice() {
@@ -79,6 +90,7 @@ void Snapshotter::on(Instant, const SnapshotContentWritten& result) {
 void Snapshotter::on(Instant now, const SnapshotStored& result) {
   snapshot_in_progress_.reset();
   ++context_.counters.snapshots_taken;
+  disk_budget_.on_snapshot_stored();
   // A newer snapshot from a peer may have been installed in the meantime.
   if (result.metadata.last.index <= raft_.snapshot().last.index) return;
   driver_.step(now, raft::Compact{.metadata = result.metadata, .keep_from = result.keep_from});
@@ -87,8 +99,12 @@ void Snapshotter::on(Instant now, const SnapshotStored& result) {
 void Snapshotter::on(Instant now, const SnapshotNotStored&) {
   snapshot_in_progress_.reset();
   snapshot_not_before_ = now + kSnapshotRetryDelay;
-  // Make the snapshot due as soon as the retry delay ends.
-  bytes_applied_since_snapshot_ = threshold_bytes();
+  must_retake_snapshot_ = true;
+}
+
+void Snapshotter::on(Instant now, const SnapshotVerified& result) {
+  disk_budget_.on(now, result);
+  if (!result.is_intact && result.metadata.last == raft_.snapshot().last) must_retake_snapshot_ = true;
 }
 
 void Snapshotter::send_chunk(const raft::Message& message) {
@@ -151,12 +167,12 @@ bool Snapshotter::finish_install(const SnapshotMetadata& metadata) {
     snapshot_in_progress_.reset();
   }
   bytes_applied_since_snapshot_ = 0;
+  must_retake_snapshot_ = false;
   return true;
 }
 
 uint64_t Snapshotter::threshold_bytes() const {
-  const uint64_t due =
-      std::max<uint64_t>(options_.snapshot_threshold_bytes, state_.keyspace().store().used_bytes() / 4);
+  const uint64_t due = std::max(options_.snapshot_threshold_bytes, disk_budget_.state_bytes() / 4);
   if (context_.counters.snapshots_taken > 0) return due;
   const auto members = raft_.membership().members();
   const auto self = std::ranges::find(members, options_.raft.self, &Member::id);

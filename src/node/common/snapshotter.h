@@ -9,6 +9,7 @@
 
 #include "keyspace/snapshot.h"
 #include "node/common/applied_state.h"
+#include "node/common/disk_budget.h"
 #include "node/common/raft_driver.h"
 #include "node/common/replica_context.h"
 
@@ -16,7 +17,7 @@ namespace conclave::node {
 
 class Snapshotter {
  public:
-  Snapshotter(ReplicaContext& context, RaftDriver& driver, AppliedState& state);
+  Snapshotter(ReplicaContext& context, RaftDriver& driver, AppliedState& state, DiskBudget& disk_budget);
 
   // Returns true if another slice of a snapshot can be written now.
   [[nodiscard]] bool has_work() const {
@@ -36,6 +37,7 @@ class Snapshotter {
   void on(Instant now, const SnapshotContentWritten& result);
   void on(Instant now, const SnapshotStored& result);
   void on(Instant now, const SnapshotNotStored&);
+  void on(Instant now, const SnapshotVerified& result);
 
   // Reads the chunk that `message` describes from disk, and then sends the message.
   void send_chunk(const raft::Message& message);
@@ -64,7 +66,7 @@ class Snapshotter {
     bool loading = false;
   };
 
-  // Returns the number of applied bytes that triggers a snapshot. The first threshold depends on the server's position
+  // Returns the size of the log that triggers a snapshot. The first threshold depends on the server's position
   // in the member list, which staggers the members' snapshots from then on.
   [[nodiscard]] uint64_t threshold_bytes() const;
   [[nodiscard]] bool is_late() const;
@@ -73,6 +75,7 @@ class Snapshotter {
   ReplicaContext& context_;
   RaftDriver& driver_;
   AppliedState& state_;
+  DiskBudget& disk_budget_;
   const ReplicaOptions& options_;
   ReplicaHost& host_;
   const raft::Raft& raft_;
@@ -80,7 +83,7 @@ class Snapshotter {
   std::optional<LocalSnapshot> snapshot_in_progress_;
   uint64_t bytes_applied_since_snapshot_ = 0;  // since the last snapshot was started
   Instant snapshot_not_before_{};
-  bool must_retake_snapshot_ = false;  // the newest snapshot file is unreadable
+  bool must_retake_snapshot_ = false;  // the last attempt failed, or the newest snapshot file is unreadable
   Instant last_retake_at_{};
 
   std::optional<PendingInstall> pending_install_;

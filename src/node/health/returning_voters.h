@@ -1,6 +1,7 @@
 // Tells the leader when another voter has restarted, or has caught up after an absence.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <map>
 #include <utility>
@@ -19,7 +20,11 @@ class ReturningVoters {
       if (member == nullptr || member->role != MemberRole::kVoter) continue;
       Voter& voter = voters_[peer.id];
       has_returned |= std::exchange(voter.boot, peer.boot) != peer.boot;
-      if (peer.keeping_up_since != kNever) has_returned |= std::exchange(voter.kept_up_at, now) + kAbsenceMin < now;
+      if (peer.keeping_up_since == kNever) {
+        voter.absent_since = std::min(voter.absent_since, now);
+      } else {
+        has_returned |= std::exchange(voter.absent_since, kNever) < now - kAbsenceMin;
+      }
     }
     return has_returned;
   }
@@ -30,7 +35,7 @@ class ReturningVoters {
 
   struct Voter {
     BootNumber boot;
-    Instant kept_up_at = Instant::min();
+    Instant absent_since = kNever;
   };
   std::map<NodeId, Voter> voters_;
 };

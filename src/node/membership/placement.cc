@@ -5,6 +5,7 @@
 #include <fmt/format.h>
 
 #include "keyspace/commands/internal_command.h"
+#include "keyspace/tables/clearance.h"
 
 namespace conclave::node {
 namespace {
@@ -74,13 +75,14 @@ std::array<std::string, 4> record_keys_of_member(NodeId member) {
           replica_record_key(member)};
 }
 
-bool writes_member_record(const keyspace::CommandHeader& header, ByteView body) {
+bool is_needed_when_full(const keyspace::CommandHeader& header, ByteView body) {
   keyspace::InternalCommand command;
   if (header.kind != keyspace::CommandKind::kInternal || keyspace::decode(body, command) != keyspace::ErrorId::kNone)
     return false;
   return std::ranges::any_of(command.operations, [](const keyspace::InternalOperation& operation) {
     return operation.kind == keyspace::InternalOperation::Kind::kRecordPut &&
-           operation.key.starts_with(kMemberRecordPrefix);
+           (operation.key.starts_with(kMemberRecordPrefix) ||
+            operation.key.starts_with(keyspace::kTokenKeyRecordPrefix));
   });
 }
 

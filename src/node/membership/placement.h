@@ -43,8 +43,9 @@ inline constexpr std::string_view kSpareRecordValue = "\2";
 inline constexpr std::string_view kMemberRecordPrefix = "member/";
 [[nodiscard]] std::string member_record_key(NodeId member);
 [[nodiscard]] std::string url_override_record_key(NodeId member);
-// Returns whether the command writes a member's record. Full disks accept that, or they could not be replaced.
-[[nodiscard]] bool writes_member_record(const keyspace::CommandHeader& header, ByteView body);
+// Returns whether the command writes a member's record, or the key with which a server signs logins. Full disks accept
+// these, or nobody could replace them or log in.
+[[nodiscard]] bool is_needed_when_full(const keyspace::CommandHeader& header, ByteView body);
 // Returns the keys of all records that are deleted when the member is removed.
 [[nodiscard]] std::array<std::string, 4> record_keys_of_member(NodeId member);
 // Deletes all records of members, with their permits and swaps, from a state that a new cluster will begin with.

@@ -37,41 +37,31 @@ Status Housekeeping::work(std::vector<StorageResult>& results) {
 
 // ---- Writing local snapshots ----
 
-// Frees space by deleting the older snapshot, if the newest can be read back whole. Losing that fallback is
-// less risky than a full disk, which could keep the server from ever catching up or trimming its log.
-Status Housekeeping::free_disk_space(GroupId group) {
-  space_gauge_.set_snapshot_out_of_space(true);
-  const auto marked = logged_snapshot_index_.find(group);
-  if (marked == logged_snapshot_index_.end()) return {};
-  ASSIGN_OR_RETURN(std::vector<wal::SnapshotName> names, wal::list_snapshots(disk_));
-  std::erase_if(names,
-                [&](const wal::SnapshotName& name) { return name.group != group || name.last.index > marked->second; });
-  if (names.size() < 2 || !wal::check_snapshot(disk_, names.back())) return {};
-  const auto pruned = wal::prune_snapshots(disk_, group, marked->second, 1);
-  return pruned || pruned.error().code == ErrorCode::kNotFound ? Status() : std::unexpected(pruned.error());
+Status Housekeeping::give_up_snapshot(GroupId group, std::vector<StorageResult>& results) {
+  results.emplace_back(SnapshotNotStored{.group = group});
+  return run(SnapshotAbandonJob{.group = group}, results);
 }
 
 Status Housekeeping::handle_snapshot_out_of_space(GroupId group, std::vector<StorageResult>& results) {
   REACHED(storage_snapshot_without_space);
-  RETURN_IF_ERROR(free_disk_space(group));
-  const auto found = snapshots_in_progress_.find(group);
-  if (found != snapshots_in_progress_.end()) {
-    if (found->second.writer != nullptr) RETURN_IF_ERROR(found->second.writer->abandon());
-    snapshots_in_progress_.erase(found);
-  }
-  results.emplace_back(SnapshotNotStored{.group = group});
+  note_snapshot_out_of_space();
+  const uint64_t needed = snapshots_in_progress_.at(group).bytes_max;
+  RETURN_IF_ERROR(give_up_snapshot(group, results));
+  if (const uint64_t free = disk_.free_bytes().value_or(0); needed > free)
+    outgoing_jobs_.emplace_back(GiveUpSparesJob{.bytes = needed - free});
   return {};
 }
 
 Status Housekeeping::run(const SnapshotBeginJob& job, std::vector<StorageResult>& results) {
   RETURN_IF_ERROR(run(SnapshotAbandonJob{.group = job.group}, results));
   const wal::SnapshotHeader header{.cluster = options_.owner.cluster, .group = job.group, .metadata = job.metadata};
+  snapshots_in_progress_[job.group] = {.metadata = job.metadata, .bytes_max = job.bytes_max};
   auto writer = wal::SnapshotWriter::begin(disk_, header, options_.compress_snapshots);
   if (!writer) {
     if (writer.error().code == ErrorCode::kNoSpace) return handle_snapshot_out_of_space(job.group, results);
     return std::unexpected(writer.error());
   }
-  snapshots_in_progress_[job.group] = {.metadata = job.metadata, .writer = std::move(*writer)};
+  snapshots_in_progress_[job.group].writer = std::move(*writer);
   return {};
 }
 
@@ -85,22 +75,35 @@ Status Housekeeping::run(const SnapshotContentJob& job, std::vector<StorageResul
   }
   results.emplace_back(SnapshotContentWritten{.group = job.group, .bytes = job.content.size()});
   if (!job.last) return {};
-  if (const auto name = writer.finish(); !name) {
-    if (name.error().code == ErrorCode::kNoSpace) return handle_snapshot_out_of_space(job.group, results);
+  if (const Status sealed = writer.seal(); !sealed) {
+    if (sealed.error().code == ErrorCode::kNoSpace) return handle_snapshot_out_of_space(job.group, results);
+    return sealed;
+  }
+  tasks_.emplace_back(ReadBackTask{.group = job.group, .metadata = found->second.metadata, .is_new = true});
+  return {};
+}
+
+Status Housekeeping::finish_snapshot(GroupId group, std::vector<StorageResult>& results) {
+  if (const auto name = snapshots_in_progress_.at(group).writer->finish(); !name) {
+    if (name.error().code == ErrorCode::kNoSpace) return handle_snapshot_out_of_space(group, results);
     return std::unexpected(name.error());
   }
   space_gauge_.set_snapshot_out_of_space(false);
-  const SnapshotMetadata metadata = found->second.metadata;
-  snapshots_in_progress_.erase(found);
-  ASSIGN_OR_RETURN(const wal::SnapshotName oldest, wal::prune_snapshots(disk_, job.group, metadata.last.index));
-  results.emplace_back(SnapshotStored{.group = job.group, .metadata = metadata, .keep_from = oldest.last.index.next()});
+  const SnapshotMetadata metadata = snapshots_in_progress_.extract(group).mapped().metadata;
+  ASSIGN_OR_RETURN(const LogIndex oldest, prune(group, metadata.last.index));
+  RETURN_IF_ERROR(remove_overtaken_transfers(group, metadata));
+  results.emplace_back(SnapshotStored{.group = group, .metadata = metadata, .keep_from = oldest.next()});
   return {};
 }
 
 Status Housekeeping::run(const SnapshotAbandonJob& job, std::vector<StorageResult>&) {
+  std::erase_if(tasks_, [&](const Task& task) {
+    const auto* read = std::get_if<ReadBackTask>(&task);
+    return read != nullptr && read->group == job.group && read->is_new;
+  });
   const auto found = snapshots_in_progress_.find(job.group);
   if (found == snapshots_in_progress_.end()) return {};
-  const Status abandoned = found->second.writer->abandon();
+  const Status abandoned = found->second.writer != nullptr ? found->second.writer->abandon() : Status();
   snapshots_in_progress_.erase(found);
   return abandoned;
 }
@@ -170,8 +173,10 @@ Status Housekeeping::run(const ChunkStoreJob& job, std::vector<StorageResult>& r
     if (receiving.receiver != nullptr) RETURN_IF_ERROR(receiving.receiver->abandon());
     receiving.receiver.reset();
     auto receiver = wal::SnapshotReceiver::begin(disk_, options_.owner.cluster, name_of(job.group, job.metadata));
-    if (!receiver && receiver.error().code == ErrorCode::kNoSpace)
-      return free_disk_space(job.group);  // the sender retries
+    if (!receiver && receiver.error().code == ErrorCode::kNoSpace) {
+      note_snapshot_out_of_space();
+      return {};  // the sender retries
+    }
     if (!receiver) return std::unexpected(receiver.error());
     receiving = {.metadata = job.metadata, .receiver = std::move(*receiver)};
   }
@@ -187,7 +192,7 @@ Result<bool> Housekeeping::step(ResumeTransferTask& task, std::vector<StorageRes
   if (receiving.receiver == nullptr || receiving.metadata.last != task.job.metadata.last) return true;
   const Result<bool> ready = receiving.receiver->resume();
   if (!ready && ready.error().code == ErrorCode::kNoSpace) {
-    RETURN_IF_ERROR(free_disk_space(task.job.group));
+    note_snapshot_out_of_space();
     return true;
   }
   if (!ready || !*ready) return ready;
@@ -202,11 +207,13 @@ Status Housekeeping::store_chunk(const ChunkStoreJob& job, std::vector<StorageRe
     if (const Status appended = receiver.append(job.offset, job.bytes); !appended) {
       if (appended.error().code == ErrorCode::kNoSpace) {
         REACHED(storage_transfer_without_space);
-        return free_disk_space(job.group);
+        note_snapshot_out_of_space();
+        return {};
       }
       return appended;
     }
   }
+  receiving.stored_bytes = receiver.offset();
   if (receiver.offset() < job.total) {
     results.emplace_back(
         ChunkStored{.group = job.group, .from = job.from, .metadata = job.metadata, .offset = receiver.offset()});
@@ -238,7 +245,7 @@ Result<bool> Housekeeping::step(VerifySnapshotTask& task, std::vector<StorageRes
   if (!over) {
     const ErrorCode code = over.error().code;
     if (code == ErrorCode::kNoSpace) {  // the sender retries
-      RETURN_IF_ERROR(free_disk_space(task.group));
+      note_snapshot_out_of_space();
       return true;
     }
     if (code != ErrorCode::kMalformed && code != ErrorCode::kForeign && code != ErrorCode::kVersion &&
@@ -270,10 +277,8 @@ Result<bool> Housekeeping::step(LoadTask& task, std::vector<StorageResult>& resu
   ASSIGN_OR_RETURN(const bool loaded, task.state.step());
   if (!loaded) return false;
   const SnapshotMetadata metadata = task.state.metadata();
-  // Delete all but the two newest snapshots.
-  if (const auto pruned = wal::prune_snapshots(disk_, task.group, metadata.last.index); !pruned) {
-    return std::unexpected(pruned.error());
-  }
+  RETURN_IF_ERROR(prune(task.group, metadata.last.index));
+  RETURN_IF_ERROR(remove_overtaken_transfers(task.group, metadata));
   results.emplace_back(StateLoaded{.group = task.group, .metadata = metadata, .keyspace = task.state.take_keyspace()});
   return true;
 }
@@ -291,11 +296,6 @@ Result<bool> Housekeeping::step(CreateSegmentTask& task, std::vector<StorageResu
   if (made && !*made) return false;
   outgoing_jobs_.emplace_back(SegmentCreatedJob{.slot = task.slot, .is_created = made.has_value()});
   return true;
-}
-
-Status Housekeeping::run(const SnapshotLoggedJob& job, std::vector<StorageResult>&) {
-  logged_snapshot_index_[job.group] = job.last;
-  return {};
 }
 
 }  // namespace conclave::node

@@ -26,7 +26,9 @@ namespace conclave::node {
 class Housekeeping {
  public:
   Housekeeping(env::Disk& disk, const StorageOptions& options, uint64_t segment_bytes, wal::SpaceGauge& gauge)
-      : disk_(disk), options_(options), space_gauge_(gauge), segment_maker_(disk, segment_bytes) {}
+      : disk_(disk), options_(options), space_gauge_(gauge), segment_maker_(disk, segment_bytes) {
+    options_.segment_bytes = segment_bytes;  // an existing log keeps its own
+  }
 
   void add(StorageJob job) { jobs_.push_back(std::move(job)); }
   // Runs one job or one step of a task and appends any results. After an error the process must exit.
@@ -38,6 +40,7 @@ class Housekeeping {
  private:
   struct SnapshotInProgress {
     SnapshotMetadata metadata;
+    uint64_t bytes_max = 0;
     std::unique_ptr<wal::SnapshotWriter> writer;
   };
   struct OutgoingSnapshot {
@@ -48,6 +51,7 @@ class Housekeeping {
   struct IncomingSnapshot {
     SnapshotMetadata metadata;
     std::unique_ptr<wal::SnapshotReceiver> receiver;
+    uint64_t stored_bytes = 0;  // until the snapshot has been loaded, and has replaced an older one
   };
 
   // Loads a snapshot into a keyspace. A new load replaces a running load of the same group.
@@ -70,11 +74,19 @@ class Housekeeping {
     SnapshotMetadata metadata;
     std::unique_ptr<wal::SnapshotReceiver> receiver;
   };
+  // Reads a snapshot back, before anything that it replaces is deleted.
+  struct ReadBackTask {
+    GroupId group;
+    SnapshotMetadata metadata;
+    bool is_new = false;  // it was just written; otherwise this is for a KeepOnlySnapshotJob
+    std::unique_ptr<wal::SnapshotReader> reader{};
+  };
   // Creates a spare log segment.
   struct CreateSegmentTask {
     uint32_t slot = 0;
   };
-  using Task = std::variant<LoadTask, ReadChunkTask, ResumeTransferTask, VerifySnapshotTask, CreateSegmentTask>;
+  using Task =
+      std::variant<LoadTask, ReadChunkTask, ResumeTransferTask, VerifySnapshotTask, ReadBackTask, CreateSegmentTask>;
 
   Status run(const SnapshotBeginJob& job, std::vector<StorageResult>& results);
   Status run(const SnapshotContentJob& job, std::vector<StorageResult>& results);
@@ -83,25 +95,38 @@ class Housekeeping {
   Status run(const ChunkStoreJob& job, std::vector<StorageResult>& results);
   Status run(const LoadSnapshotJob& job, std::vector<StorageResult>& results);
   Status run(const CreateSegmentJob& job, std::vector<StorageResult>& results);
-  Status run(const SnapshotLoggedJob& job, std::vector<StorageResult>& results);
+  Status run(const LogChangedJob& job, std::vector<StorageResult>& results);
+  Status run(const MeasureSpaceJob& job, std::vector<StorageResult>& results);
+  Status run(const KeepOnlySnapshotJob& job, std::vector<StorageResult>& results);
+  Status run(const FreeStateJob&, std::vector<StorageResult>&) { return {}; }  // destroying the job does it
   // These jobs belong to the Journal and never arrive here.
   Status run(const PersistJob&, std::vector<StorageResult>&) { return {}; }
   Status run(const UseReservedSpaceJob&, std::vector<StorageResult>&) { return {}; }
   Status run(const SegmentCreatedJob&, std::vector<StorageResult>&) { return {}; }
+  Status run(const GiveUpSparesJob&, std::vector<StorageResult>&) { return {}; }
   // Each overload runs one step of a task and returns true if the task is finished.
   [[nodiscard]] Result<bool> step(LoadTask& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(ReadChunkTask& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(ResumeTransferTask& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(VerifySnapshotTask& task, std::vector<StorageResult>& results);
+  [[nodiscard]] Result<bool> step(ReadBackTask& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(CreateSegmentTask& task, std::vector<StorageResult>& results);
   [[nodiscard]] bool has_task_for_snapshot(GroupId group, const SnapshotMetadata& metadata) const;
   [[nodiscard]] Result<OutgoingSnapshot*> open_for_sending(GroupId group, const SnapshotMetadata& metadata);
   // Returns true once the chunk has been read or the read has failed.
   [[nodiscard]] bool read_chunk(const ChunkReadJob& job, std::vector<StorageResult>& results);
   Status store_chunk(const ChunkStoreJob& job, std::vector<StorageResult>& results);
+  Status finish_snapshot(GroupId group, std::vector<StorageResult>& results);
+  Status give_up_snapshot(GroupId group, std::vector<StorageResult>& results);
   Status handle_snapshot_out_of_space(GroupId group, std::vector<StorageResult>& results);
-  // Frees disk space after a snapshot did not fit, so that the retry can succeed.
-  Status free_disk_space(GroupId group);
+  // The replica learns of this with the next measurement, and frees what it can.
+  void note_snapshot_out_of_space();
+  [[nodiscard]] SpaceMeasured measure(GroupId group);
+  [[nodiscard]] Result<bool> read_back_some(ReadBackTask& task);
+  // Keeps `kept` snapshots up to `newest`, and returns the index of the oldest one.
+  [[nodiscard]] Result<LogIndex> prune(GroupId group, LogIndex newest, size_t kept = wal::kSnapshotsKept);
+  Status remove_overtaken_transfers(GroupId group, const SnapshotMetadata& newest);
+  Status keep_only_verified_snapshot(GroupId group);
 
   env::Disk& disk_;
   StorageOptions options_;
@@ -111,7 +136,9 @@ class Housekeeping {
   std::deque<StorageJob> jobs_;
   std::deque<Task> tasks_;
   bool run_task_before_next_job_ = false;
-  std::map<GroupId, LogIndex> logged_snapshot_index_;  // the newest snapshot recorded in each group's log
+  std::map<GroupId, wal::LogExtent> logs_;
+  std::map<GroupId, LogIndex> verified_snapshots_;  // each waits for the log to record it
+  int measurements_since_failure_ = 0;
   std::map<GroupId, SnapshotInProgress> snapshots_in_progress_;
   std::deque<OutgoingSnapshot> outgoing_snapshots_;  // at most kOpenSendersMax, the newest last
   std::map<GroupId, IncomingSnapshot> incoming_snapshots_;

@@ -19,6 +19,10 @@ Journal::Journal(std::unique_ptr<wal::Log> log, env::Clock& clock, wal::SpaceGau
 void Journal::add(StorageJob job) {
   if (auto* persist = std::get_if<PersistJob>(&job)) {
     batch_queue_.push(persist->batch, {.group = persist->group, .sequence = persist->sequence});
+    LogIndex& queued_release = groups_[persist->group].queued_release;
+    queued_release = std::max(queued_release, persist->releases_through);
+  } else if (const auto* asked = std::get_if<GiveUpSparesJob>(&job)) {
+    spare_bytes_asked_for_ = asked->bytes;
   } else if (const auto* reserve = std::get_if<UseReservedSpaceJob>(&job)) {
     batch_queue_.allow_reserved_space(reserve->group);
   } else if (const auto* made = std::get_if<SegmentCreatedJob>(&job)) {
@@ -28,6 +32,7 @@ void Journal::add(StorageJob job) {
 }
 
 Status Journal::work(std::vector<StorageResult>& results) {
+  if (spare_bytes_asked_for_ > 0) RETURN_IF_ERROR(give_up_spares());
   Status written;
   if (!batch_queue_.empty()) {
     completed_batches_.clear();
@@ -37,9 +42,10 @@ Status Journal::work(std::vector<StorageResult>& results) {
       if (i + 1 < completed_batches_.size() && completed_batches_[i + 1].group == completed_batches_[i].group) continue;
       results.emplace_back(
           WritePersisted{.group = completed_batches_[i].group, .sequence = completed_batches_[i].sequence});
-      report_logged_snapshot(completed_batches_[i].group);
     }
     if (!written && written.error().code != ErrorCode::kNoSpace) return written;
+    if (!written) let_releases_through();
+    RETURN_IF_ERROR(follow_up_writes());
   }
   report_space(results);
   return written;
@@ -70,20 +76,46 @@ void Journal::request_spare_segment() {
 }
 
 void Journal::request_spare_if_needed() {
+  if (has_given_up_spares_ && !log_->full()) return;
   if (const auto slot = log_->request_spare_segment()) outgoing_jobs_.emplace_back(CreateSegmentJob{.slot = *slot});
 }
 
-void Journal::report_logged_snapshot(GroupId group) {
-  const wal::GroupState* const state = log_->state(group);
-  if (state == nullptr) return;  // the group has written only empty batches
-  const LogIndex last = state->snapshot_last.index;
-  if (std::exchange(reported_snapshot_indexes_[group], last) != last)
-    outgoing_jobs_.emplace_back(SnapshotLoggedJob{.group = group, .last = last});
+Status Journal::give_up_spares() {
+  const Result<bool> done = log_->give_up_spare_segments(std::exchange(spare_bytes_asked_for_, 0));
+  if (!done && done.error().code != ErrorCode::kNoSpace) return std::unexpected(done.error());
+  has_given_up_spares_ = done.value_or(false);
+  return {};
+}
+
+// On a full follower, the record that would free the log waits behind entries. These may use the reserve if that
+// record is sure to fit after them.
+void Journal::let_releases_through() {
+  if (batch_queue_.bytes() > log_->space().spare_bytes / 2) return;
+  for (const auto& [id, group] : groups_) {
+    if (log_->would_free_segment(id, group.queued_release)) batch_queue_.allow_reserved_space(id);
+  }
+}
+
+Status Journal::follow_up_writes() {
+  for (auto& [id, group] : groups_) {
+    const wal::GroupState* const state = log_->state(id);
+    if (state == nullptr) continue;  // the group has written only empty batches
+    const bool has_released = std::exchange(group.released_through, state->released_through) != state->released_through;
+    const bool has_committed = std::exchange(group.commit, state->commit) != state->commit;
+    const bool has_new_snapshot = group.extent.snapshot != state->snapshot_last.index;
+    if (!has_released && !has_committed && !has_new_snapshot && !log_->full()) continue;
+    if (has_new_snapshot) has_given_up_spares_ = false;
+    if (has_released) RETURN_IF_ERROR(log_->free_released_segments());
+    const wal::LogExtent extent = log_->extent(id);
+    if (std::exchange(group.extent, extent) != extent || has_released)
+      outgoing_jobs_.emplace_back(LogChangedJob{.group = id, .extent = extent});
+  }
+  return {};
 }
 
 void Journal::report_space(std::vector<StorageResult>& results) {
   const wal::Space space = log_->space();
-  space_gauge_.set(space.live_bytes, space.spare_bytes, space.full);
+  space_gauge_.set(space.live_bytes, space.spare_bytes, space.missing_spare_bytes, space.full);
   if (space.full == std::exchange(reported_disk_full_, space.full)) return;
   REACHED(storage_space_changed);
   results.emplace_back(SpaceChanged{.full = space.full});

@@ -25,7 +25,9 @@ class Journal {
   void add(StorageJob job);
   // Writes all queued batches and appends the results. After kNoSpace some batches stay queued; call again later.
   [[nodiscard]] Status work(std::vector<StorageResult>& results);
-  [[nodiscard]] bool has_work() const { return !batch_queue_.empty() || log_->full() != reported_disk_full_; }
+  [[nodiscard]] bool has_work() const {
+    return !batch_queue_.empty() || log_->full() != reported_disk_full_ || spare_bytes_asked_for_ > 0;
+  }
   // Requests a spare segment if one is needed. Call it after work(), because do_idle_work() may never run under load.
   void request_spare_segment();
   // Does idle-time work: manages spare segments, and writes an idle mark if the log has been `quiet` for 20 ms.
@@ -42,13 +44,25 @@ class Journal {
   [[nodiscard]] std::vector<StorageJob> take_outgoing_jobs() { return std::exchange(outgoing_jobs_, {}); }
 
   [[nodiscard]] const wal::GroupState* state(GroupId group) const { return log_->state(group); }
+  [[nodiscard]] wal::LogExtent extent(GroupId group) const { return log_->extent(group); }
   [[nodiscard]] wal::Space space() const { return log_->space(); }
   // The gauge may be read from any thread.
   [[nodiscard]] const wal::WriteGauge& gauge() const { return write_gauge_; }
 
  private:
+  struct Group {
+    LogIndex queued_release;
+    // As of the last LogChangedJob.
+    LogIndex released_through;
+    LogIndex commit;
+    wal::LogExtent extent;
+  };
+
   void request_spare_if_needed();
-  void report_logged_snapshot(GroupId group);
+  [[nodiscard]] Status give_up_spares();
+  void let_releases_through();
+  // Frees the segments that the last writes have released, and tells Housekeeping what has changed.
+  [[nodiscard]] Status follow_up_writes();
 
   std::unique_ptr<wal::Log> log_;
   env::Clock& clock_;
@@ -57,7 +71,9 @@ class Journal {
   wal::Queue batch_queue_;
   std::vector<wal::BatchId> completed_batches_;
   std::vector<StorageJob> outgoing_jobs_;
-  std::map<GroupId, LogIndex> reported_snapshot_indexes_;
+  std::map<GroupId, Group> groups_;
+  uint64_t spare_bytes_asked_for_ = 0;
+  bool has_given_up_spares_ = false;  // they are not replaced before the snapshot has had their space
   bool reported_disk_full_ = false;
   Duration space_retry_delay_{};  // set by do_idle_work()
 };

@@ -163,8 +163,7 @@ Result<Storage::Opened> Storage::try_open(env::Disk& disk, env::Clock& clock, co
   opened.storage.reset(new Storage(disk, clock, options, std::move(log.log)));
   opened.recovery = std::move(log.recovery);
   for (const auto& [group, replica] : opened.replicas) {
-    const LogIndex last = opened.storage->journal_.state(group)->snapshot_last.index;
-    opened.storage->housekeeping_.add(SnapshotLoggedJob{.group = group, .last = last});
+    opened.storage->housekeeping_.add(LogChangedJob{.group = group, .extent = opened.storage->journal_.extent(group)});
   }
   return opened;
 }

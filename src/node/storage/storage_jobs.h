@@ -21,11 +21,13 @@ struct PersistJob {
   GroupId group;
   WriteSequence sequence;
   wal::Batch batch;
+  LogIndex releases_through{};  // set if the batch lets go of entries
 };
 // Starts writing a local snapshot, whose content follows in SnapshotContentJob parts. A group writes one at a time.
 struct SnapshotBeginJob {
   GroupId group;
   SnapshotMetadata metadata;
+  uint64_t bytes_max = 0;
 };
 struct SnapshotContentJob {
   GroupId group;
@@ -61,8 +63,20 @@ struct LoadSnapshotJob {
 struct UseReservedSpaceJob {
   GroupId group;
 };
+struct MeasureSpaceJob {
+  GroupId group;
+};
+// Reads a snapshot back. If it is intact, the older ones are deleted as soon as the log has recorded it.
+struct KeepOnlySnapshotJob {
+  GroupId group;
+  SnapshotMetadata metadata;
+};
+// Frees a keyspace that a snapshot has replaced. With millions of keys, that would stall the event loop.
+struct FreeStateJob {
+  std::shared_ptr<keyspace::Keyspace> keyspace;
+};
 
-// Creates a spare log segment. Journal and Housekeeping exchange this job and the next two between themselves.
+// Creates a spare log segment. Journal and Housekeeping exchange this job and the next three between themselves.
 struct CreateSegmentJob {
   uint32_t slot = 0;
 };
@@ -71,15 +85,20 @@ struct SegmentCreatedJob {
   uint32_t slot = 0;
   bool is_created = false;
 };
-// Reports that the log has recorded this snapshot, so a restart no longer needs older snapshots.
-struct SnapshotLoggedJob {
+// Reports what the log has durably recorded. A restart needs no snapshot that is older than the one named there.
+struct LogChangedJob {
   GroupId group;
-  LogIndex last;
+  wal::LogExtent extent;
+};
+// Asks for the space of spare segments, because a snapshot lacks this much.
+struct GiveUpSparesJob {
+  uint64_t bytes = 0;
 };
 
 using StorageJob =
     std::variant<PersistJob, SnapshotBeginJob, SnapshotContentJob, SnapshotAbandonJob, ChunkReadJob, ChunkStoreJob,
-                 LoadSnapshotJob, UseReservedSpaceJob, CreateSegmentJob, SegmentCreatedJob, SnapshotLoggedJob>;
+                 LoadSnapshotJob, UseReservedSpaceJob, MeasureSpaceJob, KeepOnlySnapshotJob, FreeStateJob,
+                 CreateSegmentJob, SegmentCreatedJob, LogChangedJob, GiveUpSparesJob>;
 // Returns true if Journal runs the job, and false if Housekeeping does.
 [[nodiscard]] bool is_for_journal(const StorageJob& job);
 
@@ -98,7 +117,7 @@ struct SnapshotStored {
   SnapshotMetadata metadata;
   LogIndex keep_from;  // earlier entries are covered by the older of the two retained snapshots
 };
-// The disk had no space for the snapshot. The replica tries again later.
+// The disk had no space for the snapshot, or it could not be read back. The replica tries again later.
 struct SnapshotNotStored {
   GroupId group;
 };
@@ -127,8 +146,25 @@ struct SpaceChanged {
   GroupId group;  // zero means all groups
   bool full = false;
 };
+// Answers MeasureSpaceJob, and also comes whenever the log's extent has changed.
+struct SpaceMeasured {
+  GroupId group;
+  wal::LogExtent log;
+  uint64_t segment_bytes = 0;
+  uint64_t free_bytes = 0;
+  size_t snapshot_count = 0;
+  uint64_t unfinished_snapshot_bytes = 0;  // of those that are being written or received
+  uint64_t missing_spare_bytes = 0;        // see wal::Space
+  bool has_snapshot_failed = false;        // the last one did not fit
+};
+// Answers KeepOnlySnapshotJob.
+struct SnapshotVerified {
+  GroupId group;
+  SnapshotMetadata metadata;
+  bool is_intact = false;
+};
 using StorageResult = std::variant<WritePersisted, SnapshotContentWritten, SnapshotStored, SnapshotNotStored, ChunkRead,
-                                   ChunkStored, StateLoaded, SpaceChanged>;
+                                   ChunkStored, StateLoaded, SpaceChanged, SpaceMeasured, SnapshotVerified>;
 
 [[nodiscard]] GroupId group_of(const StorageResult& result);
 

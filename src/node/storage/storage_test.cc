@@ -57,6 +57,11 @@ class Server {
     std::vector<StorageResult> results;
     const Status worked = storage->work(results);
     EXPECT_TRUE(worked || worked.error().code == ErrorCode::kNoSpace) << worked.error().message;
+    std::erase_if(results, [this](const StorageResult& result) {
+      const auto* measured = std::get_if<SpaceMeasured>(&result);
+      if (measured != nullptr) space = *measured;
+      return measured != nullptr;
+    });
     return results;
   }
   std::vector<StorageResult> finish(StorageJob job) {
@@ -119,6 +124,7 @@ class Server {
   std::optional<testing::InstrumentedDisk> disk;
   std::unique_ptr<Storage> storage;
   std::optional<RecoveredReplica> found;
+  SpaceMeasured space;  // the latest
   wal::Recovery recovery;
   bool data_discarded = false;
   WriteSequence sequence;
@@ -397,6 +403,7 @@ TEST(Storage, ATransferThatFindsNoSpaceTakesThatOfTheOlderSnapshot) {
                           .bytes = chunk.bytes};
   EXPECT_TRUE(follower.finish(job).empty()) << "sent again later";
   EXPECT_TRUE(follower.storage->space_gauge().snapshot_out_of_space());
+  follower.finish(KeepOnlySnapshotJob{.group = kStoredGroup, .metadata = {.last = {Term(2), LogIndex(9)}}});
   EXPECT_EQ(snapshots(), 1U);
   transfer(leader, follower, metadata);
   EXPECT_FALSE(follower.storage->space_gauge().snapshot_out_of_space());
@@ -419,7 +426,106 @@ TEST(Storage, AFullDiskKeepsTheOlderSnapshotIfTheNewerIsDamaged) {
   const SnapshotMetadata next{.last = {.term = Term(2), .index = LogIndex(30)}, .membership = Server::membership()};
   server.finish(ChunkStoreJob{.group = kStoredGroup, .from = NodeId(2), .metadata = next, .total = 100, .bytes = "x"});
   EXPECT_TRUE(server.storage->space_gauge().snapshot_out_of_space());
+  const auto results =
+      server.finish(KeepOnlySnapshotJob{.group = kStoredGroup, .metadata = {.last = {Term(2), LogIndex(9)}}});
+  EXPECT_FALSE(std::get<SnapshotVerified>(results.at(0)).is_intact);
   EXPECT_EQ(wal::list_snapshots(*server.disk)->size(), 2U);
+  for (int second = 0; second < 11; ++second) server.finish(MeasureSpaceJob{.group = kStoredGroup});
+  EXPECT_FALSE(server.space.has_snapshot_failed) << "the transfer was not tried again";
+}
+
+TEST(Storage, TheOlderSnapshotStaysUntilTheLogNamesTheNewerAndIsThenClosed) {
+  Server server(1);
+  server.bootstrap();
+  server.append(2, 10, 2);
+  const SnapshotMetadata older = server.take_snapshot(2, 6);
+  const SnapshotMetadata newer = server.take_snapshot(2, 9);
+  server.finish(KeepOnlySnapshotJob{.group = kStoredGroup, .metadata = newer});
+  EXPECT_TRUE(read_chunk(server, older, 0).found);
+  wal::Batch batch;
+  batch.snapshot(kStoredGroup, newer);
+  server.persist(std::move(batch));
+  EXPECT_EQ(server.space.snapshot_count, 1U);
+  EXPECT_FALSE(read_chunk(server, older, 0).found);
+}
+
+TEST(Storage, ASnapshotThatCannotBeReadBackReplacesNothing) {
+  Server server(1);
+  server.bootstrap();
+  server.take_snapshot(2, 6);
+  server.take_snapshot(2, 9);
+  const auto before = server.disk->list("snapshots").value();
+  const SnapshotMetadata next{.last = {.term = Term(2), .index = LogIndex(30)}, .membership = Server::membership()};
+  server.finish(SnapshotBeginJob{.group = kStoredGroup, .metadata = next});
+  server.storage->add(SnapshotContentJob{.group = kStoredGroup, .content = "some state", .last = true});
+  server.work();
+  damage(server.file("snapshots/" + server.disk->list("snapshots")->back()), "some state");
+  EXPECT_TRUE(std::holds_alternative<SnapshotNotStored>(server.work().at(0)));
+  EXPECT_EQ(server.disk->list("snapshots").value(), before);
+}
+
+TEST(Storage, AnUnfinishedTransferGoesWithTheNextSnapshot) {
+  Server server(1);
+  server.bootstrap();
+  const SnapshotMetadata sent{.last = {.term = Term(2), .index = LogIndex(5)}, .membership = Server::membership()};
+  server.finish(ChunkStoreJob{.group = kStoredGroup, .from = NodeId(2), .metadata = sent, .total = 100, .bytes = "x"});
+  server.take_snapshot(2, 4);
+  EXPECT_EQ(server.disk->list("snapshots")->size(), 2U);
+  server.take_snapshot(2, 6);
+  EXPECT_EQ(server.disk->list("snapshots")->size(), 2U);
+}
+
+TEST(Storage, TheLogIsMeasuredWithItsPaddingAlsoAfterARestart) {
+  Server server(1);
+  server.bootstrap();
+  server.append(2, 100, 2);
+  wal::Batch batch;
+  batch.snapshot(kStoredGroup, server.take_snapshot(2, 10));
+  batch.commit(kStoredGroup, LogIndex(90), {});
+  server.persist(std::move(batch));
+  const wal::LogExtent expected{
+      .snapshot = LogIndex(10), .committed_bytes = 80 * kBlockBytes, .end_of_segment = LogIndex(64)};
+  EXPECT_EQ(std::exchange(server.space, {}).log, expected);
+  server.start();
+  server.work();
+  EXPECT_EQ(server.space.log, expected);
+}
+
+TEST(Storage, AReleaseTakesTheEntriesBeforeItIntoTheReserveIfItFreesASegment) {
+  Server server(1);
+  server.bootstrap();
+  server.append(2, 128, 2);
+  server.disk->full = true;
+  wal::Batch entry;
+  entry.append(kStoredGroup, command(129, 2));
+  server.storage->add(PersistJob{.group = kStoredGroup, .sequence = ++server.sequence, .batch = std::move(entry)});
+  for (const uint64_t through : {63, 64}) {
+    wal::Batch batch;
+    batch.release(kStoredGroup, LogIndex(through));
+    server.storage->add(PersistJob{.group = kStoredGroup,
+                                   .sequence = ++server.sequence,
+                                   .batch = std::move(batch),
+                                   .releases_through = LogIndex(through)});
+    for (int attempt = 0; attempt < 3; ++attempt) server.work();
+    EXPECT_EQ(server.storage->journal().state(kStoredGroup)->last.index, LogIndex(through == 64 ? 129 : 128));
+    EXPECT_EQ(server.storage->space().spare_segments, 2U);
+  }
+}
+
+TEST(Storage, SparesMakeRoomForASnapshotButTheReserveStays) {
+  Server server(1);
+  server.bootstrap();
+  const auto spares_after_asking_for = [&](uint64_t bytes) {
+    server.finish(GiveUpSparesJob{.bytes = bytes});
+    std::vector<StorageResult> results;
+    while (server.storage->run_idle_work(true, results).value()) {
+    }
+    return server.storage->space().spare_segments;
+  };
+  ASSERT_EQ(spares_after_asking_for(0), 3U);
+  EXPECT_EQ(spares_after_asking_for(server.segment_bytes + 1), 3U) << "one would not be enough";
+  EXPECT_EQ(spares_after_asking_for(100), 2U);
+  EXPECT_EQ(spares_after_asking_for(100), 3U) << "it has not helped";
 }
 
 TEST(Storage, AFullDiskIsReportedAndUrgentWritesUseTheReserve) {

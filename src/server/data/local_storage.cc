@@ -13,6 +13,16 @@
 namespace conclave::server {
 namespace {
 
+constexpr Duration kSpaceWarningInterval = std::chrono::hours(1);
+// A quiet server may not write again for days, so one slow write must not describe its disk for ever.
+constexpr Duration kUsualWriteTimeMax = std::chrono::milliseconds(100);
+constexpr Duration kSlowWriteAgeMax = std::chrono::seconds(15);
+
+Duration recent_write_time(Instant now, const wal::WriteGauge& gauge) {
+  const bool is_outdated = gauge.last() > kUsualWriteTimeMax && gauge.time_since_last(now) > kSlowWriteAgeMax;
+  return std::max(is_outdated ? Duration::zero() : gauge.last(), gauge.running_for(now));
+}
+
 void log_recovery(const node::Storage::Opened& opened) {
   log_info("log_opened", "recovered the log",
            {{"segments", fmt::to_string(opened.recovery.segments)},
@@ -93,6 +103,7 @@ void LocalStorage::deliver(std::vector<node::StorageResult> results) {
       disk_full_ = changed->full;
       if (disk_full_) {
         log_warning("disk_full", "the disk has no space for another segment of the log");
+        next_space_warning_at_ = loop_.now() + std::chrono::seconds(3);  // by then it has been measured again
       } else {
         log_info("disk_has_space", "the disk has space for the log again");
       }
@@ -173,9 +184,17 @@ void LocalStorage::log_slow_writes(Instant now) {
   if (const auto line = slow_writes_.poll(now, threads_->gauge())) log_warning("slow_write", *line);
 }
 
+void LocalStorage::log_low_space(Instant now, const node::DiskBudget& budget) {
+  if (budget.missing_bytes() == 0 || now < next_space_warning_at_) return;
+  next_space_warning_at_ = now + kSpaceWarningInterval;
+  log_warning("disk_low", fmt::format("the disk is short of space; add {} bytes", budget.missing_bytes()),
+              {{"free_bytes", fmt::to_string(budget.free_bytes().value_or(0))},
+               {"missing_bytes", fmt::to_string(budget.missing_bytes())}});
+}
+
 void LocalStorage::describe(Instant now, v1::ServerCondition& condition) const {
   Duration write = file_work_.empty() ? Duration::zero() : now - file_work_.front().queued_at;
-  if (threads_ != nullptr) write = std::max({write, threads_->gauge().last(), threads_->gauge().running_for(now)});
+  if (threads_ != nullptr) write = std::max(write, recent_write_time(now, threads_->gauge()));
   condition.set_disk_us(static_cast<uint32_t>(
       std::min<int64_t>(std::chrono::duration_cast<std::chrono::microseconds>(write).count(), UINT32_MAX)));
   condition.set_disk_full(disk_full_ || (threads_ != nullptr && threads_->space().snapshot_out_of_space()));

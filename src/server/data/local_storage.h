@@ -55,6 +55,7 @@ class LocalStorage {
 
   [[nodiscard]] bool is_full() const { return disk_full_; }
   void log_slow_writes(Instant now);
+  void log_low_space(Instant now, const node::DiskBudget& budget);
   // Fills in the fields of `condition` that describe the disk.
   void describe(Instant now, v1::ServerCondition& condition) const;
   [[nodiscard]] api::DiskMetrics metrics(Instant now) const;
@@ -77,6 +78,7 @@ class LocalStorage {
   std::unique_ptr<env::DirectoryLock> lock_;  // held while the directory is in doubt
   std::optional<node::RecoveredReplica> recovered_;
   bool disk_full_ = false;
+  Instant next_space_warning_at_ = Instant::min();
   bool has_caught_up_ = false;
   std::optional<LogIndex> caught_up_at_;  // the applied index when the replica was first seen to have caught up
   SlowWriteMonitor slow_writes_;

@@ -444,6 +444,25 @@ class Diagnosis {
                 "Releases, deletions and the replacement of a member still work.");
   }
 
+  void check_disk_space(const v1::ServerStatus& server, bool is_heard) {
+    const v1::ServerCondition& condition = server.condition();
+    const uint64_t missing = condition.disk_missing_bytes();
+    const std::string remedy =
+        missing == 0 ? "Free some space" : fmt::format("Add or free {} MiB", ((missing - 1) >> 20) + 1);
+    if (condition.disk_full()) {
+      add_finding(kWarning, "disk_full", fmt::format("the disk of {} is full", server.name()),
+                  fmt::format("{}, and it resumes automatically. {}", remedy,
+                              has_majority_with_space() ? "The other servers continue meanwhile."
+                                                        : "Too few servers have space to continue without it."));
+    } else if (missing > 0 && is_heard) {
+      add_finding(kWarning, "disk_low",
+                  fmt::format("the disk of {} has only {} MiB free", server.name(), condition.disk_free_bytes() >> 20),
+                  remedy +
+                      ", but delete nothing in the data directory. As space runs out, the server gives up its second "
+                      "snapshot, then the records of `conclave history`, and then stops writing.");
+    }
+  }
+
   void check_server_health(const v1::ServerStatus& server) {
     const v1::ServerCondition& condition = server.condition();
     if (cannot_read_data(server)) {
@@ -457,14 +476,9 @@ class Diagnosis {
           fmt::format("{} has no --join, so it could found a second cluster if it lost its disk", server.name()),
           "Give it a --join that names all members. That takes effect at its next start.");
     }
-    if (condition.disk_full()) {
-      add_finding(kWarning, "disk_full", fmt::format("the disk of {} is full", server.name()),
-                  fmt::format("Free some space, and it resumes automatically. {}",
-                              has_majority_with_space() ? "The other servers continue meanwhile."
-                                                        : "Too few servers have space to continue without it."));
-    }
     // The last report of a server that is not heard says nothing about the present.
     const bool is_heard = !server.is_down() || is_running_without_replicating(server);
+    check_disk_space(server, is_heard);
     if (condition.disk_us() >= kSlowDiskMicroseconds && is_heard) {
       add_finding(
           kWarning, "disk_slow",

@@ -1,0 +1,140 @@
+#include "node/common/disk_budget.h"
+
+#include <algorithm>
+
+#include "base/mark.h"
+#include "wal/snapshot.h"
+
+namespace conclave::node {
+namespace {
+
+constexpr Duration kMeasurementInterval = std::chrono::seconds(1);
+// The thresholds, in margins beyond the room for one snapshot.
+constexpr uint64_t kWarningMargins = 8;
+constexpr uint64_t kShortMargins = 4;
+constexpr uint64_t kTimelineMargins = 1;
+// A margin is a segment, or this fraction of a large state, which should not be rewritten for each segment.
+constexpr uint64_t kStateBytesPerMargin = 32;
+// This leaves time to free the log first, even if the first snapshot fails.
+constexpr Duration kTimelineGrace = std::chrono::seconds(10);
+// One chunk on a slow link, or the verification of a large snapshot, can take this long.
+constexpr Duration kFollowerPauseMax = std::chrono::minutes(2);
+
+}  // namespace
+
+DiskBudget::DiskBudget(ReplicaContext& context, RaftDriver& driver, const AppliedState& state)
+    : context_(context),
+      driver_(driver),
+      state_(state),
+      raft_(driver.raft()),
+      snapshot_at_start_(raft_.snapshot().last.index) {}
+
+// ---- Thresholds ----
+
+void DiskBudget::measure_if_due(Instant now) {
+  if (now < next_measurement_at_) return;
+  next_measurement_at_ = kNever;
+  context_.host.store(MeasureSpaceJob{.group = context_.options.raft.group});
+}
+
+void DiskBudget::on(Instant now, const SpaceMeasured& result) {
+  space_ = result;
+  is_measured_ = true;
+  if (next_measurement_at_ == kNever) next_measurement_at_ = now + kMeasurementInterval;
+  very_short_since_ = shortfall(kTimelineMargins * margin_bytes()) > 0 ? std::min(very_short_since_, now) : kNever;
+  note_followers(now);
+}
+
+uint64_t DiskBudget::state_bytes() const {
+  return state_.keyspace().store().used_bytes() + state_.keyspace().table_bytes();
+}
+
+uint64_t DiskBudget::margin_bytes() const {
+  return std::max(space_.segment_bytes, state_bytes() / kStateBytesPerMargin);
+}
+
+uint64_t DiskBudget::shortfall(uint64_t more_bytes) const {
+  if (!is_measured_) return 0;
+  const uint64_t snapshot = state_bytes() - std::min(state_bytes(), space_.unfinished_snapshot_bytes);
+  const uint64_t needed = snapshot + space_.missing_spare_bytes + more_bytes;
+  return needed - std::min(needed, space_.free_bytes);
+}
+
+// Under a quota of the file system, writes fail although space seems to be free.
+bool DiskBudget::is_short() const {
+  return is_measured_ &&
+         (driver_.disk_full() || space_.has_snapshot_failed || shortfall(kShortMargins * margin_bytes()) > 0);
+}
+
+std::optional<uint64_t> DiskBudget::free_bytes() const {
+  return is_measured_ ? std::optional(space_.free_bytes) : std::nullopt;
+}
+
+// Giving up the second snapshot must not end the warning.
+uint64_t DiskBudget::missing_bytes() const {
+  const bool lacks_fallback = space_.snapshot_count < wal::kSnapshotsKept;
+  return shortfall((kWarningMargins * margin_bytes()) + (lacks_fallback ? state_bytes() : 0));
+}
+
+uint64_t DiskBudget::free_bytes_asked_of_timeline(Instant now) const {
+  if (very_short_since_ > now - kTimelineGrace) return 0;
+  return space_.free_bytes + shortfall(kTimelineMargins * margin_bytes());
+}
+
+// ---- The older snapshot, and the log back to it ----
+
+void DiskBudget::drop_fallback_if_due() {
+  if (is_verifying_ || raft_.snapshot().last.index == verified_snapshot_ || !is_short()) return;
+  is_verifying_ = true;
+  verified_snapshot_ = raft_.snapshot().last.index;
+  context_.host.store(KeepOnlySnapshotJob{.group = context_.options.raft.group, .metadata = raft_.snapshot()});
+}
+
+void DiskBudget::on(Instant now, const SnapshotVerified& result) {
+  is_verifying_ = false;
+  if (!result.is_intact || result.metadata.last != raft_.snapshot().last) return;
+  REACHED(log_released_for_space);
+  driver_.step(now, raft::Compact{.metadata = result.metadata, .keep_from = result.metadata.last.index.next()});
+}
+
+// ---- Snapshots ----
+
+// A snapshot frees only what has been applied, so a server that replays a long log first gets to the end of it.
+bool DiskBudget::is_snapshot_due(Instant now, uint64_t threshold_bytes) {
+  if (!is_log_too_large(now, threshold_bytes)) {
+    snapshot_due_at_.reset();
+    return false;
+  }
+  if (!snapshot_due_at_ || *snapshot_due_at_ <= raft_.snapshot().last.index) snapshot_due_at_ = raft_.commit();
+  return state_.applied() >= *snapshot_due_at_;
+}
+
+bool DiskBudget::is_log_too_large(Instant now, uint64_t threshold_bytes) const {
+  const wal::LogExtent& log = space_.log;
+  const LogIndex snapshot = raft_.snapshot().last.index;
+  if (is_verifying_ || state_.applied() <= snapshot) return false;
+  const bool frees_segment = snapshot < log.end_of_segment && log.end_of_segment <= state_.applied();
+  if (frees_segment && driver_.disk_full()) return true;
+  if (log.snapshot < snapshot && snapshot != snapshot_at_start_) return false;  // the measurement is out of date
+  if (frees_segment && is_short() && log.committed_bytes >= margin_bytes()) return true;
+  if (log.committed_bytes < std::max(threshold_bytes, kLogBytesPerSnapshotMin)) return false;
+  // The postponed log stays until the second snapshot from now, and even then there must be no warning.
+  const bool is_space_ample = !is_short() && shortfall(((kWarningMargins + 1) * margin_bytes()) + threshold_bytes) == 0;
+  return now >= follower_needs_log_until_ || !is_space_ample;
+}
+
+// The next snapshot discards what a follower needs that is still before the newest one. If that happened each time, a
+// follower on a slow link would start again for ever.
+void DiskBudget::note_followers(Instant now) {
+  bool is_any_behind = false;
+  for (const raft::Peer& peer : raft_.peers()) {
+    const std::pair progress(peer.match, peer.snapshot_offset);
+    const bool has_advanced = std::exchange(follower_progress_[peer.id], progress) < progress;
+    if (!driver_.is_leader() || peer.link_broken || peer.match >= raft_.snapshot().last.index) continue;
+    is_any_behind = true;
+    if (has_advanced) follower_needs_log_until_ = now + kFollowerPauseMax;
+  }
+  if (!is_any_behind) follower_needs_log_until_ = Instant::min();
+}
+
+}  // namespace conclave::node
