@@ -198,7 +198,8 @@ Status Log::recycle_segments(std::span<const uint32_t> slots) {
     } else {
       continue;
     }
-    if (size == manifest_.segment_bytes && spare_slots_.size() < options_.reserve_segments + kSparesBeyondReserve) {
+    const size_t spares = spare_slots_.size() + (requested_spare_slot_ ? 1 : 0);
+    if (size == manifest_.segment_bytes && spares < options_.reserve_segments + kSparesBeyondReserve) {
       spare_slots_.push_back(slot);
       disk_full_ = false;
       continue;

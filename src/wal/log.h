@@ -33,12 +33,14 @@ namespace conclave::wal {
 class Log;
 struct Recovery;
 
+inline constexpr uint32_t kReserveSegments = 2;
+
 struct LogOptions {
   Owner owner;
   uint64_t segment_bytes = kSegmentBytesDefault;  // a multiple of kBlockBytes; ignored for an existing log
   // The number of spare segments reserved for urgent batches when the disk is full. Votes and deletions may fill one
   // segment, and the second leaves room for the snapshot and release records that free space.
-  uint32_t reserve_segments = 2;
+  uint32_t reserve_segments = kReserveSegments;
   WritePath write_path = WritePath::kBuffered;  // open() replaces this with the chosen path
   env::Clock* clock = nullptr;                  // needed only for WritePath::kProbe
   // The intact snapshots on disk. Recovery ignores holes that one of them covers.

@@ -54,12 +54,16 @@ TEST_F(SlowFollowerTest, SnapshotsWaitForItAndThenGoOn) {
   EXPECT_GT(snapshots(), before);
 }
 
-TEST_F(SlowFollowerTest, TheyDoNotWaitUntilTheLeaderLacksSpace) {
-  cluster_.leave_free(kLeader, 3 * kLogBytesPerSnapshotMin);
-  for (int i = 0; i < 5 * kWritesPerSnapshot; ++i) {
+TEST_F(SlowFollowerTest, TheyWaitBeyondTheWarningButNotUntilTheDiskIsFull) {
+  cluster_.leave_free(kLeader, 2 * kLogBytesPerSnapshotMin);
+  const uint64_t before = snapshots();
+  bool has_warned = false;
+  for (int i = 0; i < 4 * kWritesPerSnapshot; ++i) {
     write(1);
-    ASSERT_EQ(cluster_.replica(kLeader).disk_budget().missing_bytes(), 0U) << i;
+    has_warned |= snapshots() == before && cluster_.replica(kLeader).disk_budget().missing_bytes() > 0;
+    ASSERT_GT(cluster_.free_bytes(kLeader), slow_link_options().storage.segment_bytes) << i;
   }
+  EXPECT_TRUE(has_warned);
 }
 
 }  // namespace

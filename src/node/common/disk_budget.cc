@@ -15,7 +15,7 @@ constexpr uint64_t kShortMargins = 4;
 constexpr uint64_t kTimelineMargins = 1;
 // A margin is a segment, or this fraction of a large state, which should not be rewritten for each segment.
 constexpr uint64_t kStateBytesPerMargin = 32;
-// This leaves time to free the log first, even if the first snapshot fails.
+// This leaves time for a second attempt at a snapshot.
 constexpr Duration kTimelineGrace = std::chrono::seconds(10);
 // One chunk on a slow link, or the verification of a large snapshot, can take this long.
 constexpr Duration kFollowerPauseMax = std::chrono::minutes(2);
@@ -38,15 +38,27 @@ void DiskBudget::measure_if_due(Instant now) {
 }
 
 void DiskBudget::on(Instant now, const SpaceMeasured& result) {
+  const bool is_freeing =
+      is_verifying_ || snapshot_due_at_ || result.unfinished_snapshot_bytes > space_.unfinished_snapshot_bytes;
   space_ = result;
   is_measured_ = true;
-  if (next_measurement_at_ == kNever) next_measurement_at_ = now + kMeasurementInterval;
-  very_short_since_ = shortfall(kTimelineMargins * margin_bytes()) > 0 ? std::min(very_short_since_, now) : kNever;
+  if (next_measurement_at_ == kNever) {
+    next_measurement_at_ = now + kMeasurementInterval;
+    if (space_.has_surplus_spare && is_very_short())
+      context_.host.store(GiveUpSparesJob{.bytes = space_.segment_bytes});
+  }
+  const bool is_stuck = is_very_short() && (!is_freeing || space_.has_snapshot_failed);
+  stuck_since_ = is_stuck ? std::min(stuck_since_, now) : kNever;
   note_followers(now);
 }
 
 uint64_t DiskBudget::state_bytes() const {
   return state_.keyspace().store().used_bytes() + state_.keyspace().table_bytes();
+}
+
+// The state that a follower is receiving can be far larger than its own.
+uint64_t DiskBudget::snapshot_bytes() const {
+  return std::max(state_bytes(), space_.incoming_snapshot_bytes);
 }
 
 uint64_t DiskBudget::margin_bytes() const {
@@ -55,7 +67,7 @@ uint64_t DiskBudget::margin_bytes() const {
 
 uint64_t DiskBudget::shortfall(uint64_t more_bytes) const {
   if (!is_measured_) return 0;
-  const uint64_t snapshot = state_bytes() - std::min(state_bytes(), space_.unfinished_snapshot_bytes);
+  const uint64_t snapshot = snapshot_bytes() - std::min(snapshot_bytes(), space_.unfinished_snapshot_bytes);
   const uint64_t needed = snapshot + space_.missing_spare_bytes + more_bytes;
   return needed - std::min(needed, space_.free_bytes);
 }
@@ -66,6 +78,10 @@ bool DiskBudget::is_short() const {
          (driver_.disk_full() || space_.has_snapshot_failed || shortfall(kShortMargins * margin_bytes()) > 0);
 }
 
+bool DiskBudget::is_very_short() const {
+  return shortfall(kTimelineMargins * margin_bytes()) > 0;
+}
+
 std::optional<uint64_t> DiskBudget::free_bytes() const {
   return is_measured_ ? std::optional(space_.free_bytes) : std::nullopt;
 }
@@ -73,11 +89,11 @@ std::optional<uint64_t> DiskBudget::free_bytes() const {
 // Giving up the second snapshot must not end the warning.
 uint64_t DiskBudget::missing_bytes() const {
   const bool lacks_fallback = space_.snapshot_count < wal::kSnapshotsKept;
-  return shortfall((kWarningMargins * margin_bytes()) + (lacks_fallback ? state_bytes() : 0));
+  return shortfall((kWarningMargins * margin_bytes()) + (lacks_fallback ? snapshot_bytes() : 0));
 }
 
 uint64_t DiskBudget::free_bytes_asked_of_timeline(Instant now) const {
-  if (very_short_since_ > now - kTimelineGrace) return 0;
+  if (stuck_since_ > now - kTimelineGrace) return 0;
   return space_.free_bytes + shortfall(kTimelineMargins * margin_bytes());
 }
 
@@ -114,13 +130,11 @@ bool DiskBudget::is_log_too_large(Instant now, uint64_t threshold_bytes) const {
   const LogIndex snapshot = raft_.snapshot().last.index;
   if (is_verifying_ || state_.applied() <= snapshot) return false;
   const bool frees_segment = snapshot < log.end_of_segment && log.end_of_segment <= state_.applied();
-  if (frees_segment && driver_.disk_full()) return true;
+  if (frees_segment && (driver_.disk_full() || is_very_short())) return true;
   if (log.snapshot < snapshot && snapshot != snapshot_at_start_) return false;  // the measurement is out of date
   if (frees_segment && is_short() && log.committed_bytes >= margin_bytes()) return true;
   if (log.committed_bytes < std::max(threshold_bytes, kLogBytesPerSnapshotMin)) return false;
-  // The postponed log stays until the second snapshot from now, and even then there must be no warning.
-  const bool is_space_ample = !is_short() && shortfall(((kWarningMargins + 1) * margin_bytes()) + threshold_bytes) == 0;
-  return now >= follower_needs_log_until_ || !is_space_ample;
+  return now >= follower_needs_log_until_ || is_short();
 }
 
 // The next snapshot discards what a follower needs that is still before the newest one. If that happened each time, a

@@ -44,10 +44,12 @@ class DiskBudget {
   [[nodiscard]] uint64_t free_bytes_asked_of_timeline(Instant now) const;
 
  private:
+  [[nodiscard]] uint64_t snapshot_bytes() const;
   [[nodiscard]] uint64_t margin_bytes() const;
   // Returns what is missing for one snapshot, the log's spare segments and `more_bytes`.
   [[nodiscard]] uint64_t shortfall(uint64_t more_bytes) const;
   [[nodiscard]] bool is_short() const;
+  [[nodiscard]] bool is_very_short() const;
   [[nodiscard]] bool is_log_too_large(Instant now, uint64_t threshold_bytes) const;
   void note_followers(Instant now);
 
@@ -60,7 +62,7 @@ class DiskBudget {
   SpaceMeasured space_;
   bool is_measured_ = false;
   Instant next_measurement_at_ = Instant::min();  // kNever while one is under way
-  Instant very_short_since_ = kNever;
+  Instant stuck_since_ = kNever;                  // very short, with nothing else left to free
 
   std::optional<LogIndex> snapshot_due_at_;
   LogIndex verified_snapshot_;  // the last one that was sent to be read back

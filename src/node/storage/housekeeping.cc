@@ -171,14 +171,14 @@ Status Housekeeping::run(const ChunkStoreJob& job, std::vector<StorageResult>& r
   IncomingSnapshot& receiving = incoming_snapshots_[job.group];
   if (receiving.receiver == nullptr || receiving.metadata.last != job.metadata.last) {
     if (receiving.receiver != nullptr) RETURN_IF_ERROR(receiving.receiver->abandon());
-    receiving.receiver.reset();
+    receiving = {.metadata = job.metadata, .total_bytes = job.total};
     auto receiver = wal::SnapshotReceiver::begin(disk_, options_.owner.cluster, name_of(job.group, job.metadata));
     if (!receiver && receiver.error().code == ErrorCode::kNoSpace) {
       note_snapshot_out_of_space();
       return {};  // the sender retries
     }
     if (!receiver) return std::unexpected(receiver.error());
-    receiving = {.metadata = job.metadata, .receiver = std::move(*receiver)};
+    receiving.receiver = std::move(*receiver);
   }
   ResumeTransferTask resume{.job = job};
   ASSIGN_OR_RETURN(const bool over, step(resume, results));

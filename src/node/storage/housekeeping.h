@@ -51,6 +51,7 @@ class Housekeeping {
   struct IncomingSnapshot {
     SnapshotMetadata metadata;
     std::unique_ptr<wal::SnapshotReceiver> receiver;
+    uint64_t total_bytes = 0;
     uint64_t stored_bytes = 0;  // until the snapshot has been loaded, and has replaced an older one
   };
 

@@ -20,16 +20,21 @@ void Housekeeping::note_snapshot_out_of_space() {
 }
 
 SpaceMeasured Housekeeping::measure(GroupId group) {
-  SpaceMeasured space{.group = group,
-                      .log = logs_[group],
-                      .segment_bytes = options_.segment_bytes,
-                      // Nothing is given up merely because the question has failed.
-                      .free_bytes = disk_.free_bytes().value_or(std::numeric_limits<int64_t>::max()),
-                      .missing_spare_bytes = space_gauge_.missing_spare_bytes(),
-                      .has_snapshot_failed = space_gauge_.snapshot_out_of_space()};
+  SpaceMeasured space{
+      .group = group,
+      .log = logs_[group],
+      .segment_bytes = options_.segment_bytes,
+      // Nothing is given up merely because the question has failed.
+      .free_bytes = disk_.free_bytes().value_or(std::numeric_limits<int64_t>::max()),
+      .missing_spare_bytes = space_gauge_.missing_spare_bytes(),
+      .has_surplus_spare = space_gauge_.spare_bytes() > (wal::kReserveSegments + 1) * options_.segment_bytes,
+      .has_snapshot_failed = space_gauge_.snapshot_out_of_space()};
   if (const auto names = wal::list_snapshots(disk_)) space.snapshot_count = names->size();
   for (const auto& [id, own] : snapshots_in_progress_) space.unfinished_snapshot_bytes += own.writer->file_bytes();
-  for (const auto& [id, incoming] : incoming_snapshots_) space.unfinished_snapshot_bytes += incoming.stored_bytes;
+  for (const auto& [id, incoming] : incoming_snapshots_) {
+    space.unfinished_snapshot_bytes += incoming.stored_bytes;
+    space.incoming_snapshot_bytes += incoming.total_bytes;
+  }
   return space;
 }
 

@@ -83,7 +83,7 @@ void Journal::request_spare_if_needed() {
 Status Journal::give_up_spares() {
   const Result<bool> done = log_->give_up_spare_segments(std::exchange(spare_bytes_asked_for_, 0));
   if (!done && done.error().code != ErrorCode::kNoSpace) return std::unexpected(done.error());
-  has_given_up_spares_ = done.value_or(false);
+  has_given_up_spares_ = done.value_or(false) && log_->space().spare_segments <= wal::kReserveSegments;
   return {};
 }
 

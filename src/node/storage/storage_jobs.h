@@ -90,7 +90,7 @@ struct LogChangedJob {
   GroupId group;
   wal::LogExtent extent;
 };
-// Asks for the space of spare segments, because a snapshot lacks this much.
+// Asks for the space of spare segments, because this much is lacking. A replica sends it too.
 struct GiveUpSparesJob {
   uint64_t bytes = 0;
 };
@@ -155,6 +155,8 @@ struct SpaceMeasured {
   size_t snapshot_count = 0;
   uint64_t unfinished_snapshot_bytes = 0;  // of those that are being written or received
   uint64_t missing_spare_bytes = 0;        // see wal::Space
+  uint64_t incoming_snapshot_bytes = 0;    // the whole size of one that is being received
+  bool has_surplus_spare = false;          // the log accepts all writes with one fewer
   bool has_snapshot_failed = false;        // the last one did not fit
 };
 // Answers KeepOnlySnapshotJob.

@@ -470,6 +470,8 @@ TEST(Storage, AnUnfinishedTransferGoesWithTheNextSnapshot) {
   const SnapshotMetadata sent{.last = {.term = Term(2), .index = LogIndex(5)}, .membership = Server::membership()};
   server.finish(ChunkStoreJob{.group = kStoredGroup, .from = NodeId(2), .metadata = sent, .total = 100, .bytes = "x"});
   server.take_snapshot(2, 4);
+  server.finish(MeasureSpaceJob{.group = kStoredGroup});
+  EXPECT_EQ(server.space.incoming_snapshot_bytes, 100U);
   EXPECT_EQ(server.disk->list("snapshots")->size(), 2U);
   server.take_snapshot(2, 6);
   EXPECT_EQ(server.disk->list("snapshots")->size(), 2U);

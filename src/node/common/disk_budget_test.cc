@@ -1,0 +1,44 @@
+#include "node/common/disk_budget.h"
+
+#include <gtest/gtest.h>
+
+#include "node/testing/group.h"
+
+namespace conclave::node {
+namespace {
+
+class DiskBudgetTest : public ::testing::Test {
+ protected:
+  static constexpr uint64_t kSegment = wal::kSegmentBytesDefault;
+
+  void SetUp() override { group_.elect(); }
+  void measure_for(int seconds) {
+    for (; seconds > 0; --seconds) {
+      group_.replica(1).on_storage(group_.now, space_);
+      group_.advance(std::chrono::seconds(1));
+    }
+  }
+  const DiskBudget& budget() { return group_.replica(1).disk_budget(); }
+
+  testing::Group group_{1};
+  SpaceMeasured space_{.segment_bytes = kSegment, .snapshot_count = 2};
+};
+
+TEST_F(DiskBudgetTest, TheMissingSpaceCoversASnapshotThatIsBeingReceived) {
+  space_.incoming_snapshot_bytes = 30 * kSegment;
+  space_.unfinished_snapshot_bytes = 10 * kSegment;
+  measure_for(1);
+  EXPECT_EQ(budget().missing_bytes(), (20 + 8) * kSegment);
+}
+
+TEST_F(DiskBudgetTest, TheTimelineStaysWhileASnapshotIsAboutToFreeTheLog) {
+  space_.log.end_of_segment = LogIndex(1);
+  measure_for(60);
+  EXPECT_EQ(budget().free_bytes_asked_of_timeline(group_.now), 0U);
+  space_.has_snapshot_failed = true;
+  measure_for(11);
+  EXPECT_EQ(budget().free_bytes_asked_of_timeline(group_.now), budget().state_bytes() + kSegment);
+}
+
+}  // namespace
+}  // namespace conclave::node
