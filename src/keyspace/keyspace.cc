@@ -74,7 +74,9 @@ std::optional<LeaseInfo> Keyspace::lease(LeaseId id) const {
 
 std::vector<LeaseInfo> Keyspace::leases(LeaseId after, size_t count) const {
   std::vector<LeaseInfo> out;
-  for (auto at = tables_.leases().upper_bound(after); at != tables_.leases().end() && out.size() < count; ++at) {
+  // A client may also choose the lowest id for its lease.
+  auto at = after == LeaseId(INT64_MIN) ? tables_.leases().begin() : tables_.leases().upper_bound(after);
+  for (; at != tables_.leases().end() && out.size() < count; ++at) {
     const Lease& lease = at->second;
     if (tables_.is_visible(lease)) out.push_back({lease.id, lease.ttl_ms, lease.session});
   }
