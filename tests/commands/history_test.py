@@ -55,7 +55,7 @@ class OneServer(Case):
         wait_until("the claim comes before its lease expires", claim_as_etcd_client)
         self.hold("billing/run")
         self.expect(["billing/run"], ["cause", "by", "detail"],
-                    [("released", None, None), ("broken", "a client of n1", "hangs"), ("killed", "a client of n1", None),
+                    [("closed", None, None), ("broken", "a client of n1", "hangs"), ("killed", "a client of n1", None),
                      ("expired", None, None), (None, None, None)])
         first, second, *_ = self.records("billing/run")
         self.assertEqual(second["token"], broken.token)

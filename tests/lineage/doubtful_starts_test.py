@@ -222,7 +222,7 @@ class LostForGood(WithData):
         self.wait_log(server, "event=timeline_unreadable")
         self.assert_everywhere("newest")
         self.unreadable.unlink()
-        wait_until("the old grant is listed", lambda: "released" in self.conclave("history", "job", code=None), pause=0.3)
+        wait_until("the old grant is listed", lambda: "session closed" in self.conclave("history", "job", code=None), pause=0.3)
 
 
 if __name__ == "__main__":

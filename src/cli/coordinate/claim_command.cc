@@ -12,7 +12,6 @@
 #include <optional>
 #include <stop_token>
 #include <string>
-#include <tuple>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -58,10 +57,7 @@ class Claim {
     if (const auto* const hold = std::get_if<client::Hold>(&held_)) return *hold;
     return std::get<client::Term>(held_);
   }
-  [[nodiscard]] client::HeldEnd release() {
-    auto* const hold = std::get_if<client::Hold>(&held_);
-    return hold != nullptr ? hold->release() : std::get<client::Term>(held_).resign();
-  }
+  [[nodiscard]] client::HeldEnd resign() { return std::get<client::Term>(held_).resign(); }
 
  private:
   std::variant<client::Hold, client::Term> held_;
@@ -171,6 +167,8 @@ class ClaimCommand {
   int run_command(const client::Held& hold);
   Outcome<> pause_until(Instant give_up_at, const client::Error& error);
   int run_if_due(const client::Held& hold);
+  [[nodiscard]] bool has_other_key_in_line();
+  [[nodiscard]] bool close_session(Instant give_up_at);
   void release(Claim& claim);
 
   const ClaimArguments& arguments_;
@@ -397,15 +395,33 @@ int ClaimCommand::run_if_due(const client::Held& hold) {
   return kOk;
 }
 
+bool ClaimCommand::has_other_key_in_line() {
+  const auto line = client_.describe_lock(arguments_.name);
+  return line && std::ranges::count(line->waiters, session_->id(), &client::LockClaim::lease) > 0;
+}
+
+// Returns false if no server has confirmed it. The client goes on closing after its own short timeout.
+bool ClaimCommand::close_session(Instant give_up_at) {
+  while (true) {
+    const auto closed = session_->close();
+    if (closed || closed.error().kind != ErrorKind::kOutcomeUnknown) return true;
+    if (now() >= give_up_at) return false;
+    if (is_termination_signal(waiter_.wait(now() + kRetryDelay).signal)) got_termination_signal_ = true;
+  }
+}
+
+// The claim ends with its session, in one entry. If it went first, a key that the command has put on the session below
+// the name would head the line for a moment, and others would be refused as if the name were a group's. A leader
+// without such a key resigns first, because that elects its successor without a gap.
 void ClaimCommand::release(Claim& claim) {
   const Instant end = deadline_of(claim.held());
-  if (claim.release() == client::HeldEnd::kUnknown) {
-    if (const Duration left = end - now(); left > Duration::zero()) {
-      print_progress(fmt::format("'{}' could not be released; it expires in {}", arguments_.name, describe(left)));
-    }
-    return;
-  }
-  std::ignore = session_->close();
+  const Instant give_up_at = now() + client::LockOptions().release_timeout;
+  bool is_gone = claim.held().stop_token().stop_requested();
+  if (!is_gone && arguments_.candidacy && !has_other_key_in_line())
+    is_gone = claim.resign() != client::HeldEnd::kUnknown;
+  if (close_session(is_gone ? now() : give_up_at) || is_gone) return;
+  if (const Duration left = end - now(); left > Duration::zero())
+    print_progress(fmt::format("'{}' could not be released; it expires in {}", arguments_.name, describe(left)));
 }
 
 }  // namespace
