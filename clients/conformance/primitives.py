@@ -1,6 +1,7 @@
 """Shared and counted locks, elections, groups, pools and queues."""
 from scenario import SHORT_TTL, Scenario, wait_until
 
+from harness.calls import encoded
 from harness.proxy import Proxy
 
 
@@ -93,6 +94,21 @@ class Primitives(Scenario):
         member.unlock()
         member.expect("left")
         self.wait_for_view(watcher, {})
+
+    def test_a_key_that_is_not_utf8_hides_no_member(self):
+        early, late = self.driver(), self.driver()
+        early.do("watch")
+        self.wait_for_view(early, {})
+        lease = self.ask("/v3/lease/grant", TTL=600)["ID"]
+        for name in b"a", b"k\xf6ln", b"\xff", b"z":
+            self.ask("/v3/kv/put", key=encoded(f"{self.name}/".encode() + name), value=encoded("here"), lease=lease)
+        late.do("watch")
+        for watcher in early, late:
+            self.wait_for_view(watcher, {"a": "here", "z": "here"})
+        self.assertEqual(list(self.members(self.name)), ["a", "z"])
+        self.ask("/v3/lease/revoke", ID=lease)
+        for watcher in early, late:
+            self.wait_for_view(watcher, {})
 
     def test_a_member_does_not_evict_its_successor(self):
         old, new = self.driver(), self.driver()

@@ -4,6 +4,7 @@
 #include <array>
 #include <charconv>
 #include <cstddef>
+#include <string>
 
 #include "base/bytes.h"
 #include "base/types.h"
@@ -16,6 +17,11 @@ namespace conclave {
   std::array<char, 20> ending{'/'};
   const char* const end = std::to_chars(ending.data() + 1, ending.data() + ending.size(), lease.value(), 16).ptr;
   return lease.is_set() && key.ends_with(ByteView(ending.data(), static_cast<size_t>(end - ending.data())));
+}
+
+// npm's etcd3 names the claims of its elections this way. The state machine takes them for data, and must go on so.
+[[nodiscard]] inline bool is_named_after_lease_in_decimal(ByteView key, LeaseId lease) {
+  return lease.is_set() && key.ends_with(std::string("/").append(std::to_string(lease.value())));
 }
 
 }  // namespace conclave

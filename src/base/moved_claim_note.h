@@ -1,4 +1,4 @@
-// Servers give a moved claim this note, so that the command line can tell such a claim from a user's data.
+// Servers give a moved claim this note, because release 0.5 neither sends nor reads LockClaim.is_moved.
 #pragma once
 
 #include <string_view>

@@ -6,15 +6,29 @@
 
 #include "base/claim_name.h"
 #include "base/moved_claim_note.h"
+#include "base/to_text.h"
 #include "text/plural.h"
 #include "text/quoting.h"
 
 namespace conclave::diagnosis {
 namespace {
 
+bool is_moved(const v1::LockClaim& claim) {
+  return claim.is_moved() || claim.note() == kMovedClaimNote;
+}
+
+// A shell ends an argument at a zero byte, so the command would delete another key.
+std::string how_to_delete(const v1::LockClaim& claim) {
+  const std::string& key = claim.raw_key().empty() ? claim.key() : claim.raw_key();
+  if (key.contains('\0') || key.size() > kShortTextBytesMax)
+    return "delete it through /v3/kv/deleterange, because its name cannot be typed";
+  return fmt::format("`conclave kv del {}`", quote_final_argument(key));
+}
+
 std::string describe_key_in_line(const v1::LockClaim& claim) {
-  if (claim.note() != kMovedClaimNote) return fmt::format("the key '{}', which is not a claim", claim.key());
-  return fmt::format("the claim '{}', which {}", claim.key(),
+  const std::string key = to_short_text(claim.key());
+  if (!is_moved(claim)) return fmt::format("the key '{}', which is not a claim", key);
+  return fmt::format("the claim '{}', which {}", key,
                      claim.lease() == 0 ? "has lost its lease and never expires" : "has moved to another lease");
 }
 
@@ -25,7 +39,11 @@ bool is_foreign(const v1::LockClaim& claim) {
 }
 
 bool is_resumed_leader(const v1::LockClaim& claim) {
-  return is_foreign(claim) && claim.lease() != 0 && claim.note() == kMovedClaimNote;
+  return is_foreign(claim) && claim.lease() != 0 && is_moved(claim);
+}
+
+bool is_decimal_claim(const v1::LockClaim& claim) {
+  return is_foreign(claim) && is_named_after_lease_in_decimal(claim.key(), LeaseId(claim.lease()));
 }
 
 std::string describe_foreign_key(const std::string& name, const v1::LockClaim& owner) {
@@ -33,17 +51,20 @@ std::string describe_foreign_key(const std::string& name, const v1::LockClaim& o
 }
 
 std::string advice_on_foreign_key(const v1::LockClaim& owner) {
-  if (owner.note() == kMovedClaimNote) {
-    return fmt::format("An etcd client may still hold it. Once that client has stopped: `conclave kv del {}`.",
-                       quote_final_argument(owner.key()));
+  if (is_moved(owner)) {
+    return fmt::format(
+        "The key may be data: then save its value, delete it, and put it again. Or an etcd client may still hold it. "
+        "Once that client has stopped: {}.",
+        how_to_delete(owner));
   }
   if (owner.lease() == 0)
     return "Release 0.4 finds no claim behind 4,096 older keys. Upgrade the servers, or use another name.";
   return fmt::format(
       "It has a lease, and is a group's member, data, or a claim of another recipe. Give the lock or election a name "
       "of its own, or "
-      "keep such keys one level deeper. If nothing needs the key: `conclave kv del {}`.",
-      quote_final_argument(owner.key()));
+      "keep such keys one level deeper. If nothing needs the key: {}.{}",
+      how_to_delete(owner),
+      is_decimal_claim(owner) ? " If it is a leader of npm's etcd3, `locks break --now` removes it." : "");
 }
 
 std::string describe_claim_client(const v1::LockClaim& claim) {

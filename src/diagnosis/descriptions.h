@@ -13,6 +13,8 @@ namespace conclave::diagnosis {
 [[nodiscard]] bool is_foreign(const v1::LockClaim& claim);
 // An etcd leader that has resumed its election on a new lease is healthy, and candidates are meant to wait for it.
 [[nodiscard]] bool is_resumed_leader(const v1::LockClaim& claim);
+// The only foreign key that a forced release removes.
+[[nodiscard]] bool is_decimal_claim(const v1::LockClaim& claim);
 [[nodiscard]] std::string describe_foreign_key(const std::string& name, const v1::LockClaim& owner);
 [[nodiscard]] std::string advice_on_foreign_key(const v1::LockClaim& owner);
 

@@ -71,6 +71,8 @@ TEST(LockProblems, AClaimWithoutALeaseIsDeletedOnlyOnceItsClientHasStopped) {
   const Problems problems = lock_problems({ContendedLock(lock)}, kLongWaitMs);
   ASSERT_EQ(summary(problems), Texts{"lock_blocked orders"});
   EXPECT_TRUE(problems[0].finding().what_to_do().contains("has stopped: `conclave kv del orders/1`"));
+  lock.mutable_owner()->clear_note();  // only release 0.5 has nothing but the note
+  lock.mutable_owner()->set_is_moved(true);
   lock.mutable_owner()->set_lease(8);
   EXPECT_TRUE(lock_problems({ContendedLock(lock)}, kLongWaitMs).empty()) << "a resumed leader is healthy";
   lock.mutable_waiters(0)->set_age_ms(kLongWaitMs);

@@ -82,6 +82,14 @@ std::string break_command(const ContendedLock& lock) {
   return fmt::format("`conclave locks break --token {} {}`", lock.owner.token(), quote_final_argument(lock.name));
 }
 
+std::string advice_on_long_wait(const ContendedLock& lock) {
+  // A break would end the lease of a healthy server.
+  if (lock.owner.carries_value() && !lock.owner.is_session())
+    return "The holder's key has a value, so it may register a service or lead an election. Give the lock a name of "
+           "its own.";
+  return fmt::format("If it is not a standby, and the holder hangs: {}.", break_command(lock));
+}
+
 Problem deadlock_problem(const std::vector<ContendedLock>& locks, const Cycle& cycle) {
   std::string text = "probable deadlock:";
   for (size_t i = 0; i < std::min(cycle.size(), kLocksOfCycleShownMax); ++i) {
@@ -108,15 +116,17 @@ Problem deadlock_problem(const std::vector<ContendedLock>& locks, const Cycle& c
 }  // namespace
 
 ContendedLock::ContendedLock(const v1::LockDescription& lock) : name(lock.name()), owner(lock.owner()) {
-  if (!lock.waiters().empty()) longest_wait_ms = lock.waiters(0).age_ms();
   for (const v1::LockClaim& holder : lock.holders()) holders.push_back(holder.lease());
   // An older server lists no holders.
   if (holders.empty() && lock.has_owner()) holders.push_back(owner.lease());
   for (const v1::LockClaim& waiter : lock.waiters()) {
+    if (waiter.carries_value()) continue;
+    longest_wait_ms = std::max(longest_wait_ms, waiter.age_ms());
     // Among claims that can share the lock, any one holder that leaves may let the waiter in.
     const bool needs_all_to_leave = waiter.at_once() <= 1 || owner.at_once() <= 1;
     if (needs_all_to_leave && waiter.age_ms() >= kDeadlockWaitMsMin) blocked.push_back(waiter.lease());
   }
+  is_registry = !lock.waiters().empty() && std::ranges::all_of(lock.waiters(), &v1::LockClaim::carries_value);
 }
 
 Problems lock_problems(const std::vector<ContendedLock>& locks, int64_t long_wait_ms) {
@@ -128,6 +138,8 @@ Problems lock_problems(const std::vector<ContendedLock>& locks, int64_t long_wai
   }
   for (size_t i = 0; i < locks.size(); ++i) {
     const ContendedLock& lock = locks[i];
+    // A key that never expires is a fault in a registry or an election too.
+    if (lock.is_registry && lock.owner.lease() != 0) continue;
     if (is_resumed_leader(lock.owner) && lock.longest_wait_ms < long_wait_ms) continue;
     if (is_foreign(lock.owner)) {
       problems.push_back(make_problem({.kind = "lock", .name = lock.name}, kWarning, "lock_blocked",
@@ -140,7 +152,7 @@ Problems lock_problems(const std::vector<ContendedLock>& locks, int64_t long_wai
         fmt::format("a client has waited {} for the lock '{}', which is held by {}{}",
                     format_short_duration(lock.longest_wait_ms), lock.name, describe_claim_client(lock.owner),
                     lock.owner.note().empty() ? "" : fmt::format(" ({})", lock.owner.note())),
-        fmt::format("If it is not a standby, and the holder hangs: {}.", break_command(lock))));
+        advice_on_long_wait(lock)));
   }
   return problems;
 }

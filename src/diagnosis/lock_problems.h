@@ -17,6 +17,8 @@ struct ContendedLock {
   std::string name;
   v1::LockClaim owner;
   int64_t longest_wait_ms = -1;  // negative if the last waiter has gone
+  bool is_registry =
+      false;  // nobody waits for a lock: the keys register services, or are candidates of etcd's election
   std::vector<int64_t> holders;  // by their leases
   // The leases that have waited for a while, and go on waiting as long as any of the holders keeps the lock.
   std::vector<int64_t> blocked;

@@ -5,6 +5,8 @@
 
 #include <fmt/format.h>
 
+#include "base/to_text.h"
+
 namespace conclave {
 namespace {
 
@@ -30,7 +32,7 @@ std::string escape_controls(std::string_view text) {
     for (const unsigned char byte : text.substr(0, bytes)) shown += fmt::format("\\x{:02x}", byte);
     text.remove_prefix(std::max<size_t>(bytes, 1));
   }
-  return shown;
+  return to_text(shown);
 }
 
 std::string shell_quote(std::string_view text) {

@@ -198,6 +198,20 @@ pageTest('a group shows its members, and who joins and leaves', async (page) => 
     [['joined', 'web-4'], ['left', 'web-3']]));
 });
 
+pageTest('a key that is not UTF-8 hides neither a member nor a lock', async (page) => {
+  const put = (key) => cluster.put(Buffer.from(key, 'latin1'), '', 9);
+  await cluster.call('/v3/lease/grant', { ID: 9, TTL: 600 });
+  for (const key of ['odd/k\xf6ln', 'odd/a']) await put(key);
+  await open(page, '#/groups?name=odd');
+  await expectRows(tableAfter(page, 'Members'), ['Member'], [['a']]);
+  for (const key of ['odd/\xff', 'odd/z']) await put(key);
+  await expectRows(tableAfter(page, 'Members'), ['Member'], [['a'], ['z']]);
+  await put('odd/9');
+  await open(page, '#/locks?name=odd');
+  await expectText(panel(page, 'odd'), 'odd/k\\xf6ln, not a claim');
+  await cluster.call('/v3/lease/revoke', { ID: 9 });
+});
+
 pageTest('a queue shows its tasks, and why they do not run', async (page) => {
   await open(page, '#/queues?name=emails');
   await expectFacts(page, { Waiting: '12', Running: '4', Delayed: '1', Dead: '2', Workers: '1' });

@@ -245,7 +245,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   [[nodiscard]] std::string client() const override { return responder_->client(); }
   [[nodiscard]] net::ClientIdentity identity() const override { return responder_->identity(); }
   void send(std::string message) override {
-    if (is_too_large_) return;
+    if (!failure_.ok()) return;
     if (!descriptor_.server_streaming()) {
       message_ = std::move(message);
       return;
@@ -253,7 +253,6 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     std::string json;
     if (!to_json(message, json)) {
       // The handler is on the call stack, so a timer ends the call afterwards.
-      is_too_large_ = true;
       context_.timers().set(*this, context_.now());
       return;
     }
@@ -263,19 +262,19 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   void begin_message(size_t bytes) override {
     ServerCall::begin_message(bytes);
     if (bytes <= kJsonResponseBytesMax) return;
-    is_too_large_ = true;
+    failure_ = too_large_status();
     context_.timers().set(*this, context_.now());
     context_.request_turn();
   }
-  [[nodiscard]] bool has_room() override { return !is_too_large_; }
+  [[nodiscard]] bool has_room() override { return failure_.ok(); }
   void finish(const net::GrpcStatus& status) override {
     finished_ = true;
     context_.timers().stop(*this);
     std::string json;
     if (!status.ok()) {
       finish_with(status);
-    } else if (is_too_large_ || (!descriptor_.server_streaming() && !to_json(std::exchange(message_, {}), json))) {
-      finish_with(too_large_status());
+    } else if (!failure_.ok() || (!descriptor_.server_streaming() && !to_json(std::exchange(message_, {}), json))) {
+      finish_with(failure_);
     } else if (!descriptor_.server_streaming()) {
       std::exchange(responder_, nullptr)
           ->answer({.content_type = std::string(kJsonContentType), .body = std::move(json)});
@@ -289,9 +288,9 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   void on_timer(Instant) override {
     finished_ = true;
     handler_->on_cancel();
-    finish_with(is_too_large_ ? too_large_status()
-                              : net::GrpcStatus{.code = static_cast<uint32_t>(GrpcCode::kDeadlineExceeded),
-                                                .message = "context deadline exceeded"});
+    finish_with(!failure_.ok() ? failure_
+                               : net::GrpcStatus{.code = static_cast<uint32_t>(GrpcCode::kDeadlineExceeded),
+                                                 .message = "context deadline exceeded"});
   }
 
  private:
@@ -310,19 +309,22 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
                                    keyspace::error_text(keyspace::ErrorId::kAppliedButResponseTooLarge), why)};
   }
 
-  // Returns false if the message is too large to convert.
+  // Returns false if the message cannot be converted, and sets `failure_`.
   bool to_json(const std::string& bytes, std::string& json) {
     if (bytes.size() > kJsonResponseBytesMax) {
       REACHED(json_answer_too_large);
+      failure_ = too_large_status();
       return false;
     }
     const std::unique_ptr<protobuf::Message> message = make_message(descriptor_.output_type());
-    ASSERT(message->ParseFromString(bytes));
-    if (append_plain_json(*message, json)) return true;
+    const bool is_parsed = message->ParseFromString(bytes);
+    if (is_parsed && append_plain_json(*message, json)) return true;
     json.clear();
     protobuf::util::JsonPrintOptions options;
     options.preserve_proto_field_names = true;
-    return protobuf::util::MessageToJsonString(*message, &json, options).ok();
+    if (is_parsed && protobuf::util::MessageToJsonString(*message, &json, options).ok()) return true;
+    failure_ = status_of(GrpcCode::kInternal, "the request was carried out, but its answer cannot be written as JSON");
+    return false;
   }
 
   void end_with(GrpcCode code, std::string_view text) {
@@ -353,7 +355,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   Instant deadline_ = kNever;
   bool response_started_ = false;
   bool finished_ = false;
-  bool is_too_large_ = false;  // a response was too large, so the call ends after this turn
+  net::GrpcStatus failure_;  // why a response could not be converted; the call then ends after this turn
 };
 
 }  // namespace

@@ -82,6 +82,20 @@ class JsonTest : public ::testing::Test {
   Cluster cluster_;
 };
 
+TEST(JsonAnswers, OneThatCannotBeEncodedFailsOnlyItsCall) {
+  Cluster::Options options;
+  options.version = "3.6.\xff";
+  Cluster cluster(options);
+  cluster.elect();
+  for (const char* const route : {"/v3/maintenance/status", "/v3/maintenance/snapshot"}) {
+    const FakeHttp http(cluster, route, "{}");
+    cluster.advance(10ms);
+    EXPECT_EQ(http.status, 500) << route;
+    EXPECT_TRUE(http.body_contains("cannot be written as JSON")) << http.body;
+  }
+  EXPECT_EQ(FakeHttp(cluster, "/v3/kv/put", R"({"key":"YQ=="})").status, 200);
+}
+
 TEST_F(JsonTest, KeysAreBase64AndNumbersText) {
   EXPECT_EQ(ask("kv/put", R"({"key":"Zm9v","value":"YmFy"})"),
             R"(200 {"header":{"cluster_id":"193","member_id":"1","revision":"2","raft_term":"2"}})");

@@ -16,6 +16,12 @@ constexpr Duration kBatchInterval = std::chrono::milliseconds(20);
 // No further revision is added to a message of this size, because gRPC clients accept only 4 MiB by default.
 constexpr size_t kMessageBytesMax = size_t{1} << 20;
 
+// Clients tell members apart by name, and ask for the page after a name. An escaped name could equal a neighbour's, and
+// sorts elsewhere than its key, so a key that is not UTF-8 is left out.
+bool is_member_key(ByteView prefix, ByteView key) {
+  return coordination::is_direct_child(prefix, key) && is_utf8(key);
+}
+
 v1::GroupMember member_of(const mvccpb::KeyValue& key, ByteView prefix) {
   v1::GroupMember member;
   member.set_name(key.key().substr(prefix.size()));
@@ -38,7 +44,7 @@ void append_members(ByteView range_response, ByteView prefix,
   etcdserverpb::RangeResponse range;
   ASSERT(range.ParseFromArray(range_response.data(), static_cast<int>(range_response.size())));
   for (const mvccpb::KeyValue& key : range.kvs()) {
-    if (key.lease() != 0 && coordination::is_direct_child(prefix, key.key())) *members.Add() = member_of(key, prefix);
+    if (key.lease() != 0 && is_member_key(prefix, key.key())) *members.Add() = member_of(key, prefix);
   }
 }
 
@@ -50,7 +56,7 @@ bool GroupChanges::is_empty(const v1::GroupChange& message) {
 
 void GroupChanges::add(const mvccpb::Event& event) {
   const mvccpb::KeyValue& key = event.kv();
-  if (!coordination::is_direct_child(prefix_, key.key())) return;
+  if (!is_member_key(prefix_, key.key())) return;
   if (key.mod_revision() != revision_) end_revision();
   revision_ = key.mod_revision();
   const int64_t before = event.prev_kv().lease();

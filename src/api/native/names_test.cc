@@ -99,7 +99,8 @@ TEST_F(NamesTest, DataThatBlocksALockIsListedAndNeverBroken) {
   EXPECT_EQ(list.locks(0).waiting(), 1);
   EXPECT_FALSE(owner().is_delayed());
   EXPECT_TRUE(call<v1::BreakLock>("Locks/Break", claim())->outcome().contains("NAME_TAKEN"));
-  EXPECT_FALSE(call<v1::ForceReleaseLock>("Locks/ForceRelease", claim() + "now: true")->answer<v1::Released>().held());
+  EXPECT_TRUE(
+      call<v1::ForceReleaseLock>("Locks/ForceRelease", claim() + "now: true")->outcome().contains("NAME_TAKEN"));
   EXPECT_EQ(owner().key(), "a/17");
 }
 

@@ -146,6 +146,7 @@ class Cluster {
     bool has_learner = false;  // makes the last server a learner
     node::ReplicaOptions replica;
     Duration watch_progress_interval = std::chrono::minutes(10);
+    std::string version = ServiceOptions().version;
   };
   struct Server final : node::testing::InMemoryServer {
     // No server restarts, and some tests measure the memory, so the entries are not kept.
@@ -186,6 +187,7 @@ class Cluster {
                                                    .name = name,
                                                    .client_urls = {"http://" + name + ":2379"},
                                                    .peer_urls = {"http://" + name + ":2380"},
+                                                   .version = options.version,
                                                    .seed = id.value(),
                                                    .disk = [this] { return disk; },
                                                    .network = [this] { return network; },

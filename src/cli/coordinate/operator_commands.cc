@@ -53,7 +53,8 @@ Outcome<v1::LockClaim> find_holder(Endpoints& cluster, const Arguments& argument
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockDescription lock, describe_lock(cluster, name));
   if (!lock.has_owner()) return failed(kNegativeResult, fmt::format("nobody holds '{}'", name));
-  if (diagnosis::is_foreign(lock.owner())) {
+  const bool may_be_forced = arguments.skips_grace_period && diagnosis::is_decimal_claim(lock.owner());
+  if (diagnosis::is_foreign(lock.owner()) && !may_be_forced) {
     return std::unexpected(Failure{kNegativeResult, diagnosis::describe_foreign_key(name, lock.owner()),
                                    diagnosis::advice_on_foreign_key(lock.owner()), reason::kNameTaken});
   }
@@ -169,6 +170,11 @@ Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
   }
   if (!held) {
     ASSIGN_OR_RETURN(held, force_release(cluster, arguments, holder));
+  }
+  if (!*held && diagnosis::is_decimal_claim(holder)) {
+    return failed(
+        kNegativeResult,
+        fmt::format("the key '{}' was already gone, or the server is of release 0.5 and has left it", holder.key()));
   }
   if (!*held) {
     return failed(kNegativeResult, fmt::format("token {} had already released '{}'", holder.token(), name));

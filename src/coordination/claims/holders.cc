@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/moved_claim_note.h"
+#include "base/to_text.h"
 #include "coordination/claims/claim_level.h"
 #include "coordination/claims/shared_lock_queue.h"
 #include "coordination/common/recipe.h"
@@ -94,13 +95,20 @@ v1::Leadership leadership_of(const View& view, ByteView name) {
 
 v1::LockClaim lock_claim_of(const View& view, const KeyValue& claim) {
   v1::LockClaim out;
-  out.set_key(std::string(claim.key));
+  if (is_utf8(claim.key)) {
+    out.set_key(std::string(claim.key));
+  } else {
+    out.set_key(to_short_text(claim.key));
+    out.set_raw_key(std::string(claim.key));
+  }
   out.set_token(claim.create.value());
   out.set_lease(claim.lease.value());
   const ClaimRecord record = claim_record_of(view, claim.key);
-  out.set_note(claim.is_moved_claim && !is_on_original_lease(claim) ? std::string(kMovedClaimNote) : record.note);
+  out.set_is_moved(claim.is_moved_claim && !is_on_original_lease(claim));
+  out.set_note(out.is_moved() ? std::string(kMovedClaimNote) : record.note);
   out.set_lock_delay_ms(record.lock_delay_ms);
   if (const uint32_t at_once = holder_limit_of(view, claim); at_once > 1) out.set_at_once(at_once);
+  out.set_carries_value(out.at_once() == 0 && !claim.value.empty());
   if (const keyspace::Session* session = session_of(view, claim.key)) {
     out.set_is_session(true);
     out.set_description(session->description);

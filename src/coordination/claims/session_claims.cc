@@ -303,6 +303,8 @@ void SessionClaims::finish(Instant now, LeaseScan scan) {
   };
   std::map<std::string, LoadedClaim> found;
   for (const std::string& name : scan.names) {
+    // Anybody may put a key on the session's lease. With such a name, it is no claim that the session has made.
+    if (validate_name(name)) continue;
     const std::string key = claim_key(name, lease_of(session));
     const std::optional<keyspace::KeyValue> own = view.get(key);
     if (own && own->lease == lease_of(session)) {

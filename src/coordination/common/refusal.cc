@@ -1,5 +1,6 @@
 #include "coordination/common/refusal.h"
 
+#include "base/to_text.h"
 #include "conclave/v1/session.pb.h"
 
 namespace conclave::coordination {
@@ -74,7 +75,7 @@ v1::Error native_error(keyspace::GrpcCode code, std::string_view reason, std::st
   v1::Error error;
   error.set_code(static_cast<uint32_t>(code));
   error.set_reason(std::string(reason));
-  error.set_message(std::string(message));
+  error.set_message(to_text(message));
   return error;
 }
 

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "base/to_text.h"
 
 namespace conclave::coordination {
 
@@ -13,7 +14,7 @@ using enum keyspace::GrpcCode;
 void set_error(v1::SessionResponse& response, const Refusal& refusal) {
   response.mutable_error()->set_code(static_cast<uint32_t>(refusal.code));
   response.mutable_error()->set_reason(std::string(refusal.reason));
-  response.mutable_error()->set_message(std::string(refusal.message));
+  response.mutable_error()->set_message(to_text(refusal.message));
 }
 
 // ---- Streams ----

@@ -47,8 +47,8 @@ class ListGroupsCall final : public InspectionCall {
   }
   [[nodiscard]] bool is_member(ByteView name, const keyspace::KeyValue& key) {
     if (validate_name(name) || name.ends_with('/') || name.ends_with(kWorkersSide)) return false;
-    return !is_on_original_lease(key) && view().system_record(claim_record_key(key.key)) == nullptr &&
-           !view().get(queue_key(name));
+    return is_utf8(key.key) && !is_on_original_lease(key) &&
+           view().system_record(claim_record_key(key.key)) == nullptr && !view().get(queue_key(name));
   }
 
   v1::ListGroups request_;

@@ -9,6 +9,7 @@
 
 #include "base/key_layout.h"
 #include "base/release_notice.h"
+#include "base/to_text.h"
 #include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/recipe.h"
@@ -33,8 +34,8 @@ std::string describe_other_holdings(const keyspace::Keyspace& keyspace, const Ow
   const keyspace::KeyspaceView view(keyspace);
   std::vector<std::string> parts;
   for (const std::string& key : view.lease_keys(claim.lease, {}, kHoldingsNamedMax)) {
-    if (may_name && key != claim.key && key.size() <= kNameBytesMax && is_utf8(key))
-      parts.push_back(describe_holding(view, claim.lease, key));
+    if (may_name && key != claim.key && key.size() <= kNameBytesMax)
+      parts.push_back(to_text(describe_holding(view, claim.lease, key)));
   }
   const size_t unnamed = keyspace.tables().visible_lease(claim.lease)->keys.size() - 1 - parts.size();
   if (unnamed > 0) parts.push_back(fmt::format("{} more of its keys", unnamed));

@@ -4,6 +4,7 @@
 
 #include <fmt/format.h>
 
+#include "base/to_text.h"
 #include "coordination/claims/claim_level.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/retired_sessions.h"
@@ -39,8 +40,8 @@ v1::LockClaim describe_owner(const View& view, ByteView name, const KeyValue& ke
   } else if (!owner.is_session() && is_on_original_lease(key)) {
     const std::string prefix = claim_prefix(name);
     const KeyValue oldest = view.oldest_keys(KeyRange::of(prefix, claim_prefix_end(prefix)), 1).front();
-    if (oldest.create < key.create && oldest.key.size() <= kNameBytesMax && is_utf8(oldest.key))
-      owner.set_note(fmt::format("on etcd's recipe, it still waits for the older key '{}'", oldest.key));
+    if (oldest.create < key.create)
+      owner.set_note(fmt::format("on etcd's recipe, it still waits for the older key '{}'", to_short_text(oldest.key)));
   }
   return owner;
 }
@@ -322,7 +323,7 @@ bool SessionScan::add_claim(const View& view, const std::string& key, v1::Sessio
   const ByteView name = name_of(value->key);
   const std::optional<KeyValue> holder = holder_of(view, name, value->create.value());
   v1::Claim& claim = *out.add_claims();
-  claim.set_name(std::string(name));
+  claim.set_name(to_short_text(name));
   claim.set_kind(claim_record_of(view, key).kind == ClaimKind::kElection ? v1::ELECTION : v1::LOCK);
   claim.set_token(value->create.value());
   claim.set_granted(holder && holder->key == value->key);

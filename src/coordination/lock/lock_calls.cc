@@ -6,7 +6,9 @@
 
 #include <fmt/format.h>
 
+#include "base/claim_name.h"
 #include "base/mark.h"
+#include "base/to_text.h"
 #include "coordination/claims/owned_claim.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
@@ -118,9 +120,9 @@ class RequestReleaseCall final : public NamedResourceCall<v1::RequestReleaseOfLo
     if (!owner) {
       fail_as_not_held();
     } else if (!claim_) {
-      fail(native_error(
-          GrpcCode::kFailedPrecondition, reason::kNotASession,
-          fmt::format("{} is a group's member, data with a lease, or a claim that has left its lease", owner->key)));
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotASession,
+                        fmt::format("{} is a group's member, data with a lease, or a claim that has left its lease",
+                                    to_short_text(owner->key))));
     } else if (!claim_->is_session) {
       fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotASession,
                         fmt::format("{} is held by a client of etcd's recipe, which cannot be asked", claim_->key)));
@@ -176,17 +178,7 @@ class ForceReleaseCall final : public NamedResourceCall<v1::ForceReleaseLock> {
   }
   bool run_step(uint32_t&) override {
     claim_ = owned_claim_of(view(), request().name(), request().token());
-    if (!claim_) {
-      if (const auto holder = holder_of(view(), request().name(), request().token());
-          holder && holder->is_moved_claim) {
-        fail(native_error(
-            GrpcCode::kFailedPrecondition, reason::kNameTaken,
-            fmt::format("the claim {} has left its lease: stop its client, and delete the key", holder->key)));
-      } else {
-        end(false);
-      }
-      return true;
-    }
+    if (!claim_ && !find_decimal_claim()) return true;
     const std::optional<keyspace::LeaseInfo> lease = view().lease(claim_->lease);
     if (request().now() || !lease) {
       force_release();
@@ -223,6 +215,22 @@ class ForceReleaseCall final : public NamedResourceCall<v1::ForceReleaseLock> {
   }
 
  private:
+  // If it returns false, it has ended the call.
+  [[nodiscard]] bool find_decimal_claim() {
+    const std::optional<keyspace::KeyValue> key = holder_of(view(), request().name(), request().token());
+    if (!key) {
+      end(false);
+    } else if (is_named_after_lease_in_decimal(key->key, key->lease) && !is_group_member(view(), *key)) {
+      claim_ = OwnedClaim{.key = std::string(key->key), .create = key->create, .lease = key->lease};
+    } else {
+      const std::string_view what = key->is_moved_claim
+                                        ? "has left its lease: stop its client, save its value, and delete it"
+                                        : "is a group's member or data with a lease, and no claim";
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kNameTaken,
+                        fmt::format("the key {} {}", to_short_text(key->key), what)));
+    }
+    return claim_.has_value();
+  }
   void start_grace_period() {
     was_release_requested_ = true;
     force_at_ = host().now() + grace_period_;

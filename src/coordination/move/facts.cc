@@ -109,6 +109,10 @@ std::string_view add_moved_schedule(const keyspace::View& state, uint64_t featur
   StoredSchedule schedule;
   if (!decode(moved.definition(), schedule.definition) || !decode(moved.progress(), schedule.progress))
     return "a schedule cannot be decoded";
+  const ScheduleDefinition& definition = schedule.definition;
+  if (!is_utf8(definition.expression) || !is_utf8(definition.time_zone) || !is_utf8(definition.creator) ||
+      !is_utf8(schedule.progress.last_task))
+    return "a schedule's texts must be UTF-8";
   if (feature_level < kRunsFeatureLevel &&
       (needs_runs_level(schedule.definition) || schedule.progress.tracking != RunTracking() ||
        schedule.progress.skipped.at(v1::SkippedRuns::NOT_STARTED) != 0))
@@ -157,7 +161,7 @@ std::string_view add_fact_of_task(const keyspace::View& state, uint64_t feature_
   } else if (fact.has_unique_for_ms()) {
     command.put_record(unique_mark_key(name), encode_unique_mark(fact.unique_for_ms()), {});
   } else if (const v1::TaskFailures& failures = fact.failures();
-             fact.has_failures() && failures.attempts() <= kTaskAttemptsSettingMax &&
+             fact.has_failures() && failures.attempts() <= kTaskAttemptsSettingMax && is_utf8(failures.error()) &&
              failures.error().size() <= kTaskErrorBytesMax && failures.runs_among_max() <= kTasksPerConsumerMax) {
     const TaskRecord record{
         .attempts = failures.attempts(), .error = failures.error(), .runs_among_max = failures.runs_among_max()};

@@ -2,38 +2,14 @@
 
 #include <fmt/format.h>
 
+#include "base/to_text.h"
 #include "server/log/log.h"
 
 namespace conclave::server {
-namespace {
 
-// Logged text is truncated, because a key can exceed a MiB and an unauthorised caller must not be able to fill the log.
-constexpr size_t kAuditTextBytesMax = 1024;
-constexpr size_t kCharacterBytesMax = 4;
-
-// Returns the size of the first UTF-8 character, or zero if the bytes do not start with a valid one.
-size_t first_character_size(ByteView bytes) {
-  for (size_t size = 1; size <= kCharacterBytesMax; ++size) {
-    if (is_utf8(bytes.substr(0, size))) return size;
-  }
-  return 0;
-}
-
-}  // namespace
-
+// It is cut short, because an unauthorised caller must not be able to fill the log.
 std::string audit_text(ByteView bytes) {
-  std::string text;
-  for (ByteView rest = bytes.substr(0, kAuditTextBytesMax); !rest.empty();) {
-    if (const size_t size = first_character_size(rest); size > 0 && rest.front() != '\\') {
-      text += rest.substr(0, size);
-      rest.remove_prefix(size);
-    } else {
-      text += fmt::format("\\x{:02x}", static_cast<unsigned char>(rest.front()));
-      rest.remove_prefix(1);
-    }
-  }
-  if (bytes.size() > kAuditTextBytesMax) text += "...";
-  return text;
+  return to_short_text(bytes, "\\");
 }
 
 void log_audit(const api::AuditEvent& event) {

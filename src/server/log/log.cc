@@ -15,6 +15,7 @@
 #include <spdlog/spdlog.h>
 
 #include "base/json.h"
+#include "base/to_text.h"
 #include "server/log/recent_log.h"
 
 namespace conclave::server {
@@ -82,9 +83,9 @@ void log(LogLevel level, std::string_view event, std::string_view text, const Lo
   sink().logger->log(level_of(level), format_log_line(sink().format, event, text, fields));
 }
 
-// Escapes for the text format. Bytes above 0x7f are not escaped, so that UTF-8 text stays readable.
+// Escapes for the text format. UTF-8 is not escaped, so that it stays readable.
 void append_escaped(std::string_view text, std::string_view special, std::string& out) {
-  for (const char c : text) {
+  for (const char c : to_text(text)) {
     if (special.find(c) != std::string_view::npos) {
       out += '\\';
       out += c;
@@ -104,7 +105,7 @@ void append_quoted(std::string_view text, std::string& out) {
 
 // Returns whether the value can be written without quotes.
 bool is_plain(std::string_view value) {
-  return !value.empty() && std::ranges::all_of(value, [](char c) {
+  return !value.empty() && is_utf8(value) && std::ranges::all_of(value, [](char c) {
     return static_cast<unsigned char>(c) > 0x20 && c != 0x7f && c != '"' && c != '\\' && c != '=';
   });
 }
@@ -114,8 +115,8 @@ bool is_plain(std::string_view value) {
 std::string format_log_line(LogFormat format, std::string_view event, std::string_view text,
                             std::span<const LogField> fields) {
   if (format == LogFormat::kJson) {
-    Json object = Json::object({{"message", text}, {"event", event}});
-    for (const LogField& field : fields) object.set({std::string(field.name), field.value});
+    Json object = Json::object({{"message", to_text(text)}, {"event", event}});
+    for (const LogField& field : fields) object.set({std::string(field.name), to_text(field.value)});
     const std::string json = object.text();
     return json.substr(1, json.size() - 2);
   }

@@ -32,7 +32,8 @@ TEST(LogTest, UntrustedTextStaysOnOneLine) {
 }
 
 TEST(LogTest, JsonStaysValidWhateverTheBytes) {
-  EXPECT_EQ(format_log_line(LogFormat::kJson, "e", "a\xff", {}), "\"message\":\"a\xef\xbf\xbd\",\"event\":\"e\"");
+  EXPECT_EQ(format_log_line(LogFormat::kJson, "e", "a\xff", {}), R"("message":"a\\xff","event":"e")");
+  EXPECT_EQ(format_log_line(LogFormat::kText, "e", "a\xff", {}), R"(a\xff event=e)");
 }
 
 // Logging must not block when the output pipe is full.

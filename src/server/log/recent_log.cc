@@ -2,32 +2,22 @@
 
 #include <utility>
 
-#include "base/bytes.h"
-#include "server/log/audit.h"
+#include "base/to_text.h"
 
 namespace conclave::server {
-namespace {
 
-constexpr size_t kTextBytesMax = 1024;
-
-// A protobuf string must be UTF-8, and all lines together must fit into one response.
-std::string bounded_text(std::string_view text) {
-  return text.size() <= kTextBytesMax && is_utf8(text) ? std::string(text) : audit_text(text);
-}
-
-}  // namespace
-
+// The texts are cut short, because all lines together must fit into one response.
 void RecentLog::add(int64_t time_ms, LogLevel level, std::string_view event, std::string_view text,
                     const LogFields& fields) {
   v1::LogLine line;
   line.set_time_ms(time_ms);
   line.set_level(std::string(to_string(level)));
   line.set_event(std::string(event));
-  line.set_text(bounded_text(text));
+  line.set_text(to_short_text(text));
   for (const LogField& field : fields) {
     v1::LogField& added = *line.add_fields();
     added.set_name(std::string(field.name));
-    added.set_value(bounded_text(field.value));
+    added.set_value(to_short_text(field.value));
   }
   const std::scoped_lock lock(mutex_);
   line.set_number(++last_number_);
