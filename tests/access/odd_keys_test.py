@@ -265,6 +265,16 @@ class OddKeys(unittest.TestCase):
         self.assertEqual(names[1:], ["a", "k\\xf6ln", "kiel", "z"])
         self.assertEqual(self.call("v1.Groups/List").groups[0].members, 4)
 
+    def test_an_odd_key_hides_no_item_on_any_page(self):
+        self.make_primitives()
+        for name in b"a", b"k\xf6ln", b"l\xf6", b"m", b"z":
+            self.call("KV/Put", key=b"pool/" + name)
+        self.assertEqual(self.call("v1.Pools/Items", pool="pool").items[1].item, "k\\xf6ln")
+        names = [""]
+        while len(names) < 9 and (page := self.call("v1.Pools/Items", pool="pool", after=names[-1], count=2).items):
+            names += [each.item for each in page]
+        self.assertEqual(names[1:], ["a", "m", "z"])
+
     def test_the_lowest_lease_is_listed_and_expires_under_a_new_leader(self):
         self.call("Lease/LeaseGrant", ID=LEASES[0], TTL=4)
         self.call("KV/Put", key=b"k", lease=LEASES[0])

@@ -9,6 +9,7 @@
 
 #include "api/call/call.h"
 #include "api/timeline/timeline.h"
+#include "base/to_text.h"
 #include "conclave/v1/session.pb.h"
 #include "conclave/v1/timeline.pb.h"
 #include "coordination/common/recipe.h"
@@ -28,16 +29,6 @@ using timeline::set_of;
 // what it has.
 constexpr Duration kTimelineTimeout = std::chrono::seconds(2);
 constexpr size_t kFilterBytesMax = timeline::kRecordNameBytesMax;
-
-// A protobuf string must be UTF-8, but the key of an etcd client need not be.
-std::string as_text(ByteView bytes) {
-  if (is_utf8(bytes)) return std::string(bytes);
-  std::string text;
-  for (const char each : bytes) {
-    text += each >= 0 ? std::string(1, each) : fmt::format("\\x{:02x}", static_cast<uint8_t>(each));
-  }
-  return text;
-}
 
 std::optional<timeline::KindSet> kinds_named(std::string_view name) {
   if (name.empty()) return timeline::kAllKinds;
@@ -81,26 +72,26 @@ void write_time(const timeline::Moment& moment, v1::TimelineTime& out) {
 
 void write_record(const timeline::Record& record, bool shows_detail, v1::TimelineRecord& out) {
   out.set_kind(std::string(to_string(record.kind)));
-  out.set_name(as_text(record.name));
+  out.set_name(to_text(record.name));
   out.set_token(record.token);
   if (!record.is_event()) {
     out.set_session(record.session);
     write_time(record.begin, *out.mutable_began());
   }
-  out.set_description(as_text(record.description));
-  out.set_worker(as_text(record.worker));
-  out.set_user(as_text(record.user));
+  out.set_description(to_text(record.description));
+  out.set_worker(to_text(record.worker));
+  out.set_user(to_text(record.user));
   if (record.kind == Kind::kSchedule) {
-    out.set_task(as_text(record.note));
+    out.set_task(to_text(record.note));
   } else {
-    out.set_note(as_text(record.note));
+    out.set_note(to_text(record.note));
     out.set_attempt(static_cast<uint32_t>(record.attempt));
   }
   if (record.waited_ms) out.set_waited_ms(static_cast<int64_t>(*record.waited_ms));
   if (!record.is_open()) write_time(record.end, *out.mutable_ended());
   out.set_cause(std::string(to_string(record.cause)));
-  out.set_by(as_text(record.by));
-  if (shows_detail) out.set_detail(as_text(record.detail));
+  out.set_by(to_text(record.by));
+  if (shows_detail) out.set_detail(to_text(record.detail));
   out.set_index(record.place().index);
 }
 

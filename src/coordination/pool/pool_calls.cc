@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 #include <google/protobuf/util/message_differencer.h>
 
+#include "base/to_text.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
@@ -251,7 +252,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
     if (request().weighted() && weight == 1) return true;
     v1::PoolItem out;
     if (weight != 1) out.set_weight(weight);
-    out.set_item(std::string(is_utf8(item) ? item : "(no text)"));
+    out.set_item(to_short_text(item));
     const std::optional<OwnedItem> owner = owner_of_item(state, pool(), item);
     const Planner* const known = planner();
     const std::optional<Planner::Summary> summary = known == nullptr ? std::nullopt : known->summary(item);
@@ -275,6 +276,8 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
       if (!is_over && summary->until != kNever) out.set_for_ms(to_milliseconds(summary->until - now));
     }
     const int most = static_cast<int>(request().count() == 0 ? kPageEntriesMax : request().count());
+    // The next page begins after the last name of this one, which must therefore be exact.
+    if (out.item() != item && list_.items_size() == most - 1) return true;
     if (list_.items_size() == most) {
       list_.set_more(true);
       return false;
