@@ -292,6 +292,10 @@ std::vector<Method> make_methods() {
        kCoordination},
       {"/conclave.v1.Queues/Retry", inspection<coordination::kRetryTasks>, needs::write_below<&v1::RetryTasks::queue>,
        kCoordination},
+      {"/conclave.v1.Queues/PurgeMore", inspection<coordination::kPurgeQueue>,
+       needs::write_tasks<&v1::PurgeQueue::queue>, kCoordination},
+      {"/conclave.v1.Queues/RetryMore", inspection<coordination::kRetryTasks>,
+       needs::write_below<&v1::RetryTasks::queue>, kCoordination},
       {"/conclave.v1.Queues/Delete", inspection<coordination::kDeleteQueue>, needs::write_below<&v1::DeleteQueue::name>,
        kCoordination},
 

@@ -20,6 +20,7 @@
 #include "coordination/session/session_renewer.h"
 #include "coordination/timer/timers.h"
 #include "coordination/work/away_marks.h"
+#include "coordination/work/large_entry.h"
 #include "keyspace/common/errors.h"
 
 namespace conclave::coordination {
@@ -39,6 +40,7 @@ class Coordinator::Impl {
   Impl(const CoordinatorOptions& limits, SessionsBackend& server) : options(limits), backend(server) {}
 
   void request(Instant now, StreamId id, const v1::SessionRequest& request);
+  void follow_large_entry(Instant now, const keyspace::Applied& applied);
   void wake_parked_operations(Instant now, const keyspace::Applied& applied);
   void run_deferred(Instant now);
   void propose(Instant now);
@@ -205,10 +207,39 @@ void Coordinator::on_applied(Instant now, const keyspace::Applied& applied, Back
     if (!impl_->registry.is_attached(session)) continue;
     impl_->lifecycle.end_session(session, is_expiry(applied) ? v1::SessionEnded::EXPIRED : v1::SessionEnded::CLOSED);
   }
-  for (Primitive* primitive : impl_->primitives) primitive->on_applied(now, applied);
+  if (applied.event_count > impl_->options.pool_events_per_entry_max) {
+    impl_->follow_large_entry(now, applied);
+  } else {
+    for (Primitive* primitive : impl_->primitives) primitive->on_applied(now, applied);
+  }
   impl_->wake_parked_operations(now, applied);
   impl_->run_deferred(now);
   impl_->propose(now);
+}
+
+void Coordinator::Impl::follow_large_entry(Instant now, const keyspace::Applied& applied) {
+  const std::array<Primitive*, 3> of_work{&pools, &queues, &task_cleanup};
+  std::optional<SiftedEntry> sifted = sift_large_entry(applied, options.pool_events_per_entry_max, [&](ByteView name) {
+    return pools.pools().contains(name) || queues.queues().contains(name) || task_cleanup.has_records_in(name);
+  });
+  if (!sifted || !sifted->flooded.empty()) pools.items().on_too_many_events();
+  if (!sifted) {
+    for (Primitive* primitive : of_work) primitive->rebuild();
+    sifted.emplace();
+  }
+  for (const ByteView name : sifted->flooded) {
+    REACHED(pools_read_again);
+    pools.reload(now, name);
+    queues.reload(name);
+    task_cleanup.reload(name);
+  }
+  keyspace::Applied rest = applied;
+  rest.event_count = sifted->events.size();
+  rest.events = [&events = sifted->events](const auto& visit) {
+    for (const keyspace::Version* const event : events) visit(*event);
+  };
+  for (Primitive* primitive : primitives)
+    primitive->on_applied(now, std::ranges::count(of_work, primitive) > 0 ? rest : applied);
 }
 
 void Coordinator::Impl::wake_parked_operations(Instant now, const keyspace::Applied& applied) {

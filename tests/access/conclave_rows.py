@@ -310,6 +310,8 @@ ROWS = [
     row(WRITE, "v1.Queues/Cancel", lambda c: {"queue": served_queue(c), "task": "t"}),
     row(WRITE, "v1.Queues/Purge", lambda c: {"queue": served_queue(c)}),
     row(WRITE, "v1.Queues/Retry", lambda c: {"queue": served_queue(c)}),
+    row(WRITE, "v1.Queues/PurgeMore", lambda c: {"queue": served_queue(c)}),
+    row(WRITE, "v1.Queues/RetryMore", lambda c: {"queue": served_queue(c)}),
     row(WRITE, "v1.Queues/Delete", named),
 
     row(WRITE, "v1.Schedules/Create", new_schedule),

@@ -350,5 +350,45 @@ TEST_F(QueuesTest, RetrySkipsADeadTaskThatAWorkerHas) {
   EXPECT_EQ(retried.skipped(), 1);
 }
 
+TEST_F(QueuesTest, APurgeInPartsKeepsWhatIsPutAfterItBegan) {
+  for (int i = 100; i < 400; ++i) cluster_.put(fmt::format("emails/{}", i), "");
+  v1::PurgeQueue request;
+  request.set_queue("emails");
+  request.set_in_parts(true);
+  auto part = call_method<v1::QueuePurged>("Purge", request);
+  cluster_.put("emails/399", "again");
+  cluster_.put("emails/new", "");
+  int64_t tasks = part.tasks();
+  for (; !part.cursor().empty(); tasks += part.tasks()) {
+    request.set_cursor(part.cursor());
+    part = call_method<v1::QueuePurged>("PurgeMore", request);
+  }
+  EXPECT_EQ(tasks, 299);
+  EXPECT_EQ(call_method<v1::QueuePurged>("PurgeMore", request).tasks(), 0);
+  request.set_cursor("AAAAAAAA");
+  EXPECT_TRUE(cluster_.call("/conclave.v1.Queues/PurgeMore", request)->outcome().contains("INVALID_REQUEST"));
+  EXPECT_EQ(call_method<v1::TaskList>("Tasks", v1::ListTasks()).tasks_size(), 2);
+}
+
+TEST_F(QueuesTest, ARetryInPartsGoesByAgeAndMeetsNoTaskTwice) {
+  cluster_.put("emails.dead/eu/nested", "");
+  for (int i = 399; i >= 100; --i) cluster_.put(fmt::format("emails.dead/{}", i), "");
+  cluster_.put("emails/398", "");
+  v1::RetryTasks request;
+  request.set_in_parts(true);
+  auto part = call_method<v1::TasksRetried>("Retry", request);
+  EXPECT_EQ(part.skipped(), 1);
+  EXPECT_EQ(call_method<v1::TaskList>("Tasks", v1::ListTasks()).tasks(0).task(), "273");
+  cluster_.put("emails.dead/399", "has died again");
+  cluster_.put("emails.dead/100", "has died again");
+  int64_t tasks = part.tasks();
+  for (; !part.cursor().empty(); tasks += part.tasks()) {
+    request.set_cursor(part.cursor());
+    part = call_method<v1::TasksRetried>("RetryMore", request);
+    EXPECT_EQ(part.skipped(), 0);
+  }
+  EXPECT_EQ(tasks, 298);
+}
+
 }  // namespace
 }  // namespace conclave::api

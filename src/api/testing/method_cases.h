@@ -94,6 +94,8 @@ inline const std::vector<Case> kNativeCases = {
     {"Queues/Task", "queue: '$name' task: '$leaf'"},
     {"Queues/Cancel", "queue: '$name' task: '$leaf'"},
     {"Queues/Purge", "queue: '$name'"},
+    {"Queues/PurgeMore", "queue: '$name'"},
+    {"Queues/RetryMore", "queue: '$name'"},
     {"Queues/Retry", "queue: '$name'"},
     {"Queues/Retry", "queue: '$name' task: '$leaf'"},
     {"Queues/Delete", "name: '$name'"},

@@ -1,5 +1,6 @@
 #include "coordination/claims/session_end.h"
 
+#include <algorithm>
 #include <map>
 #include <vector>
 
@@ -38,22 +39,34 @@ std::map<std::string, uint32_t> lock_delays_of(const keyspace::View& view, Lease
   return out;
 }
 
+// Returns the front of the lock's queue if `own` waits behind it, and otherwise null.
+const SharedLockQueue* front_before(const keyspace::View& view, const keyspace::KeyValue& own, LockFronts& fronts) {
+  const std::string prefix = claim_prefix(name_of(own.key));
+  const auto [found, is_new] = fronts.try_emplace(prefix);
+  SharedLockQueue& line = found->second;
+  for (size_t count = 2; is_new && count <= kHoldersScanMax; count *= 8) {
+    for (const keyspace::KeyValue& elder : view.oldest_leased_children(prefix, count)) {
+      line.put({.create = elder.create, .key = std::string(elder.key)}, holder_limit_of(view, elder));
+    }
+    (void)line.compute_holders(count);
+    if (line.holders() < count) break;
+  }
+  const SharedLockQueue::Claim claim{.create = own.create, .key = std::string(own.key)};
+  return line.holds(claim) || line.holders() == line.claims() ? nullptr : &line;
+}
+
+std::vector<SharedLockQueue::Claim> blockers_of(const keyspace::View& view, const keyspace::KeyValue& own,
+                                                LockFronts& fronts) {
+  const SharedLockQueue* const line = front_before(view, own, fronts);
+  if (line == nullptr) return {};
+  return line->blockers({.create = own.create, .key = std::string(own.key)}, holder_limit_of(view, own));
+}
+
 }  // namespace
 
 std::vector<SharedLockQueue::Claim> blockers_of(const keyspace::View& view, const keyspace::KeyValue& own) {
-  const ByteView name = name_of(own.key);
-  const std::string prefix = claim_prefix(name);
-  const std::optional<keyspace::KeyValue> owner = oldest_direct_claim(view, prefix);
-  if (!owner || owner->key == own.key) return {};
-  if (holder_limit_of(view, *owner) == 1) return {{.create = owner->create, .key = std::string(owner->key)}};
-  SharedLockQueue line;
-  for (const keyspace::KeyValue& elder : view.oldest_leased_children(prefix, kHoldersScanMax)) {
-    line.put({.create = elder.create, .key = std::string(elder.key)}, holder_limit_of(view, elder));
-  }
-  (void)line.compute_holders(kHoldersScanMax);
-  const SharedLockQueue::Claim claim{.create = own.create, .key = std::string(own.key)};
-  if (line.holds(claim) || line.holders() == line.claims()) return {};
-  return line.blockers(claim, holder_limit_of(view, own));
+  LockFronts fronts;
+  return blockers_of(view, own, fronts);
 }
 
 bool has_lock_delay(const keyspace::View& view, LeaseId lease) {
@@ -61,16 +74,23 @@ bool has_lock_delay(const keyspace::View& view, LeaseId lease) {
 }
 
 std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& view, LeaseId lease,
-                                                         uint64_t feature_level) {
+                                                         uint64_t feature_level, LockFronts* fronts) {
+  LockFronts own_fronts;
+  if (fronts == nullptr) fronts = &own_fronts;
   CommandBuilder command;
   command.if_lease_exists(lease);
   std::map<uint32_t, std::vector<std::string>> owned;  // the keys of held claims, grouped by lock delay
   const std::map<std::string, uint32_t> delays = lock_delays_of(view, lease, kDelayedClaimsMax);
+  const auto is_held = [&](const auto& delay) {
+    const std::optional<keyspace::KeyValue> own = view.get(delay.first);
+    return own && own->lease == lease && front_before(view, *own, *fronts) == nullptr;
+  };
+  if (std::ranges::none_of(delays, is_held)) return std::nullopt;
   size_t spare_guards = keyspace::kInternalGuardsMax - 1 - kGuardsPerClaim * delays.size();
   for (const auto& [key, delay_ms] : delays) {
     const std::optional<keyspace::KeyValue> own = view.get(key);
     if (!own || own->lease != lease) continue;
-    std::vector<SharedLockQueue::Claim> blockers = blockers_of(view, *own);
+    std::vector<SharedLockQueue::Claim> blockers = blockers_of(view, *own, *fronts);
     // A command with too many guards would never expire the session. It is safe to treat a waiter as a holder.
     if (blockers.size() > spare_guards + kGuardsPerClaim) blockers.clear();
     if (!blockers.empty()) spare_guards = spare_guards + kGuardsPerClaim - blockers.size();
@@ -79,7 +99,6 @@ std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& v
     command.if_attached_to_lease(key, lease);
     owned[delay_ms].push_back(key);
   }
-  if (owned.empty()) return std::nullopt;
   REACHED(session_end_lingers);
   for (const auto& [delay_ms, keys] : owned) {
     const LeaseId linger = derive_internal_lease_id(lease, view.index(), delay_ms);

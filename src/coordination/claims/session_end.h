@@ -4,6 +4,8 @@
 // at once.
 #pragma once
 
+#include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -14,6 +16,10 @@
 
 namespace conclave::coordination {
 
+// The holders and the first waiter of locks, by prefix. It is valid until the state changes, and lets many claims
+// of one lock be judged for the price of one.
+using LockFronts = std::map<std::string, SharedLockQueue, std::less<>>;
+
 // Returns the claims that block `own`. If there are none, `own` holds the lock and its lock delay applies.
 [[nodiscard]] std::vector<SharedLockQueue::Claim> blockers_of(const keyspace::View& view,
                                                               const keyspace::KeyValue& own);
@@ -21,6 +27,7 @@ namespace conclave::coordination {
 [[nodiscard]] bool has_lock_delay(const keyspace::View& view, LeaseId lease);
 // Returns the command, or nullopt if an ordinary lease expiry has the same effect.
 [[nodiscard]] std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& view, LeaseId lease,
-                                                                       uint64_t feature_level = 1);
+                                                                       uint64_t feature_level = 1,
+                                                                       LockFronts* fronts = nullptr);
 
 }  // namespace conclave::coordination

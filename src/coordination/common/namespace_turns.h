@@ -1,9 +1,12 @@
-// Lets namespaces take turns at the leader's work, so that one team's backlog holds up nobody else.
+// Lets namespaces, and the queues in each, take turns at the leader's work, so that one team's backlog holds up nobody
+// else.
 #pragma once
 
 #include <algorithm>
 #include <cstddef>
+#include <cstdint>
 #include <iterator>
+#include <map>
 #include <set>
 #include <string>
 #include <tuple>
@@ -24,16 +27,20 @@ namespace conclave::coordination {
   return std::string(name) + '\0';
 }
 
-// Keys in the order of some time, in one line for each namespace. The keys must outlive their entries.
+// Keys in the order of some time, in numbered lines that each belong to a namespace. The keys must outlive their
+// entries.
 template <class Time>
 class NamespaceLines {
  public:
+  using Line = std::pair<keyspace::NamespaceId, uint64_t>;
   struct Entry {
     keyspace::NamespaceId owner;
+    uint64_t line = 0;
     Time time{};
     const std::string* key = nullptr;
+    [[nodiscard]] Line place() const { return {owner, line}; }
     friend bool operator<(const Entry& a, const Entry& b) {
-      return std::tie(a.owner, a.time, *a.key) < std::tie(b.owner, b.time, *b.key);
+      return std::tie(a.owner, a.line, a.time, *a.key) < std::tie(b.owner, b.line, b.time, *b.key);
     }
   };
 
@@ -46,8 +53,8 @@ class NamespaceLines {
   void insert(const Entry& entry) {
     const auto at = entries_.insert(entry).first;
     if (!is_front(at)) return;
-    if (const auto next = std::next(at); is_in_line(next, entry.owner)) fronts_.erase({next->time, entry.owner});
-    fronts_.emplace(entry.time, entry.owner);
+    if (const auto next = std::next(at); is_in_line(next, entry.place())) fronts_.erase({next->time, entry.place()});
+    fronts_.emplace(entry.time, entry.place());
   }
   void erase(const Entry& entry) {
     const auto at = entries_.find(entry);
@@ -55,52 +62,54 @@ class NamespaceLines {
     const bool was_front = is_front(at);
     const auto next = entries_.erase(at);
     if (!was_front) return;
-    fronts_.erase({entry.time, entry.owner});
-    if (is_in_line(next, entry.owner)) fronts_.emplace(next->time, entry.owner);
+    fronts_.erase({entry.time, entry.place()});
+    if (is_in_line(next, entry.place())) fronts_.emplace(next->time, entry.place());
   }
   void discard(Garbage& garbage) {
     garbage.take(entries_);
     fronts_.clear();
   }
 
-  // Returns up to `count_max` entries whose time is_due(): the first of each line, then the second of each, and so on.
-  // It begins with the line after the one that was served last, and leaves out those of `passed_over`.
+  // Returns up to `count_max` entries whose time is_due(). Namespaces take turns entry by entry, and so do the lines of
+  // each, beginning after those that were served last. It leaves out the lines of `passed_over`.
   template <class IsDue>
   [[nodiscard]] std::vector<Entry> due_in_turns(IsDue is_due, size_t count_max,
-                                                const std::set<keyspace::NamespaceId>& passed_over = {}) const {
-    std::vector<keyspace::NamespaceId> owners;
+                                                const std::set<Line>& passed_over = {}) const {
+    std::map<keyspace::NamespaceId, Turns> owners;
     for (auto at = fronts_.begin(); at != fronts_.end() && is_due(at->first); ++at) {
-      if (!passed_over.contains(at->second)) owners.push_back(at->second);
+      if (!passed_over.contains(at->second)) owners[at->second.first].lines.push_back(at->second.second);
     }
-    std::ranges::sort(owners);
-    std::ranges::rotate(owners, std::ranges::upper_bound(owners, last_served_));
-    owners.resize(std::min(owners.size(), count_max));
-    const std::string lowest_key;
-    std::vector<Position> turns;
-    turns.reserve(count_max);
-    for (const keyspace::NamespaceId owner : owners)
-      turns.push_back(entries_.lower_bound({.owner = owner, .time = Time::min(), .key = &lowest_key}));
+    for (auto& [owner, turns] : owners) {
+      std::ranges::sort(turns.lines);
+      if (const auto last = last_served_lines_.find(owner); last != last_served_lines_.end())
+        std::ranges::rotate(turns.lines, std::ranges::upper_bound(turns.lines, last->second));
+    }
     std::vector<Entry> due;
-    for (size_t i = 0; i < turns.size(); ++i) {
-      due.push_back(*turns[i]);
-      const auto next = std::next(turns[i]);
-      if (turns.size() < count_max && is_in_line(next, due.back().owner) && is_due(next->time)) turns.push_back(next);
+    for (auto owner = owners.upper_bound(last_served_); due.size() < count_max && !owners.empty();) {
+      if (owner == owners.end()) owner = owners.begin();
+      auto& [lines, later, taken] = owner->second;
+      const auto at = taken < lines.size() ? front_of({owner->first, lines[taken]}) : later[taken - lines.size()];
+      due.push_back(*at);
+      if (const auto next = std::next(at); is_in_line(next, at->place()) && is_due(next->time)) later.push_back(next);
+      owner = ++taken == lines.size() + later.size() ? owners.erase(owner) : std::next(owner);
     }
     return due;
   }
-  void on_served(const Entry& entry) { last_served_ = entry.owner; }
+  void on_served(const Entry& entry) {
+    last_served_ = entry.owner;
+    last_served_lines_[entry.owner] = entry.line;
+  }
 
-  // For work that has a command for each namespace.
+  // For work that has a command for each namespace, and only line 0.
   [[nodiscard]] std::vector<keyspace::NamespaceId> owners_due_at(Time time) const {
     std::vector<keyspace::NamespaceId> owners;
-    for (auto at = fronts_.begin(); at != fronts_.end() && at->first <= time; ++at) owners.push_back(at->second);
+    for (auto at = fronts_.begin(); at != fronts_.end() && at->first <= time; ++at) owners.push_back(at->second.first);
     return owners;
   }
   [[nodiscard]] std::vector<Entry> due_in_line(keyspace::NamespaceId owner, Time time, size_t count_max) const {
-    const std::string lowest_key;
     std::vector<Entry> due;
-    for (auto at = entries_.lower_bound({.owner = owner, .time = Time::min(), .key = &lowest_key});
-         due.size() < count_max && is_in_line(at, owner) && at->time <= time; ++at) {
+    for (auto at = front_of({owner, 0}); due.size() < count_max && is_in_line(at, {owner, 0}) && at->time <= time;
+         ++at) {
       due.push_back(*at);
     }
     return due;
@@ -108,15 +117,26 @@ class NamespaceLines {
 
  private:
   using Position = typename std::set<Entry>::const_iterator;
+  // The order within one namespace: the first entry of each line, and then the later ones.
+  struct Turns {
+    std::vector<uint64_t> lines;
+    std::vector<Position> later;
+    size_t taken = 0;
+  };
 
-  [[nodiscard]] bool is_in_line(Position at, keyspace::NamespaceId owner) const {
-    return at != entries_.end() && at->owner == owner;
+  [[nodiscard]] Position front_of(Line line) const {
+    const std::string lowest_key;
+    return entries_.lower_bound({.owner = line.first, .line = line.second, .time = Time::min(), .key = &lowest_key});
   }
-  [[nodiscard]] bool is_front(Position at) const { return at == entries_.begin() || std::prev(at)->owner != at->owner; }
+  [[nodiscard]] bool is_in_line(Position at, Line line) const { return at != entries_.end() && at->place() == line; }
+  [[nodiscard]] bool is_front(Position at) const {
+    return at == entries_.begin() || std::prev(at)->place() != at->place();
+  }
 
   std::set<Entry> entries_;
-  std::set<std::pair<Time, keyspace::NamespaceId>> fronts_;
+  std::set<std::pair<Time, Line>> fronts_;
   keyspace::NamespaceId last_served_;
+  std::map<keyspace::NamespaceId, uint64_t> last_served_lines_;
 };
 
 }  // namespace conclave::coordination

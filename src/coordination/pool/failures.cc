@@ -139,6 +139,12 @@ bool Planner::is_held_back(Instant now, const ItemHistory& history) const {
          (std::ranges::none_of(available_workers_, is_untried) && std::ranges::none_of(promised_workers_, is_untried));
 }
 
+std::optional<std::string_view> Planner::awaited_worker_of(const ItemHistory& history) {
+  if (history.why == v1::KEPT) return history.previous_owner;
+  if (history.why == v1::HELD_BACK && history.failed_on.size() < kEarlyOwnerLossesMax) return kAnyWorker;
+  return std::nullopt;
+}
+
 // ---- Failures of workers ----
 
 void Planner::set_recorded_streak(Instant now, LeaseId lease, const FailureStreak& streak) {
@@ -151,8 +157,10 @@ void Planner::set_recorded_streak(Instant now, LeaseId lease, const FailureStrea
 }
 
 void Planner::review_workers() {
-  if (!failures_.take_change()) return;
-  for (const auto& [name, member] : serving_workers_) {
+  for (const LeaseId lease : failures_.take_changes()) {
+    const auto found = workers_.find(lease);
+    if (found == workers_.end() || !found->second.is_registered) continue;
+    WorkerState* const member = &found->second;
     const bool is_set_aside = failures_.is_set_aside(member->who());
     if (std::exchange(member->is_set_aside, is_set_aside) == is_set_aside) continue;
     if (is_set_aside) REACHED(pool_worker_set_aside);

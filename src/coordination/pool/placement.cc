@@ -213,8 +213,7 @@ void Planner::rebalance(Instant now, std::vector<Step>& steps, size_t steps_max)
   if (!free_items_.empty() || !failed_items_.empty() || !reserved_items_.empty()) return;
   // A worker that leaves for a restart keeps its items from the workers that they are counted for. Until it has
   // returned them all, the loads only look uneven.
-  const auto has_left = [](const auto& each) { return !each.second.is_registered && each.second.owned_items > 0; };
-  if (now < leavers_return_by_ && std::ranges::any_of(workers_, has_left)) return;
+  if (now < leavers_return_by_ && leaver_count_ > 0) return;
   bool does_another_wait = false;
   std::optional<Level> level;
   std::optional<LoadRank> passed;  // the last donor that has nothing more to give for now

@@ -1,7 +1,6 @@
 #include "coordination/pool/planner.h"
 
 #include <algorithm>
-#include <numeric>
 
 #include "base/assert.h"
 #include "base/mark.h"
@@ -98,7 +97,8 @@ Planner::Filing Planner::filing_of(const WorkerState& member) const {
           .room = member.is_set_aside ? std::min(room, Room::kLastChoice) : room,
           .is_donor = has_movable_items && !is_being_probed && !member.is_away,
           .is_over_capacity = member.owned_items - member.outgoing_items > capacity_of(member) && has_movable_items,
-          .is_active = is_active(member)};
+          .is_active = is_active(member),
+          .is_leaver = !member.is_registered && member.owned_items > 0};
 }
 
 void Planner::reindex_worker(WorkerState* member) {
@@ -115,6 +115,8 @@ void Planner::reindex_worker(WorkerState* member) {
   refile(donor_workers_, was.is_donor, filing.is_donor);
   if (filing.is_over_capacity && !was.is_over_capacity) over_capacity_workers_.insert(member->lease);
   if (!filing.is_over_capacity && was.is_over_capacity) over_capacity_workers_.erase(member->lease);
+  if (filing.is_leaver) ++leaver_count_;
+  if (was.is_leaver) --leaver_count_;
   if (!member->is_registered && member->owned_items == 0 && member->incoming_items == 0) workers_.erase(member->lease);
 }
 
@@ -169,16 +171,13 @@ void Planner::set_worker(Instant now, const std::string& name, const WorkerRegis
   failures_.set_worker(now, member.who(), is_active(member));
   review_workers();
   const bool has_gained_room = !had_room && member.filed.room > Room::kLastChoice;
-  if (!is_new && !has_gained_room) return;
   // The worker can take the items that were reserved for its name, and those that only one or two others have failed.
   std::vector<Entry*> freed;
-  for (const auto& [deadline, item] : item_deadlines_) {
-    Entry& entry = *items_.find(item);
-    if (entry.second.state != ItemState::kWithheld) continue;
-    const ItemHistory& history = histories_.at(&entry);
-    const bool was_kept = is_new && is_kept_for(entry, name);
-    if (was_kept || (has_gained_room && history.why == v1::HELD_BACK && !is_held_back(now, history)))
-      freed.push_back(&entry);
+  if (is_new) freed = items_awaiting(name);
+  if (has_gained_room) {
+    for (Entry* const entry : items_awaiting(kAnyWorker)) {
+      if (!is_held_back(now, histories_.at(entry))) freed.push_back(entry);
+    }
   }
   for (Entry* const entry : freed) reconsider_withheld_item(now, *entry);
 }
@@ -194,15 +193,16 @@ void Planner::remove_worker(Instant now, const std::string& name) {
   review_workers();
 }
 
-bool Planner::is_kept_for(const Entry& entry, std::string_view worker) const {
-  if (entry.second.state != ItemState::kWithheld) return false;
-  const ItemHistory& history = histories_.at(&entry);
-  return history.why == v1::KEPT && history.previous_owner == worker;
+std::vector<Planner::Entry*> Planner::items_awaiting(std::string_view worker) {
+  std::vector<Entry*> entries;
+  for (auto at = awaiting_items_.lower_bound({worker, {}}); at != awaiting_items_.end() && at->first == worker; ++at)
+    entries.push_back(items_.find(at->second));
+  return entries;
 }
 
 bool Planner::keeps_items_for(std::string_view name) const {
-  return std::ranges::any_of(item_deadlines_,
-                             [&](const auto& each) { return is_kept_for(*items_.find(each.second), name); });
+  const auto first = awaiting_items_.lower_bound({name, {}});
+  return name != kAnyWorker && first != awaiting_items_.end() && first->first == name;
 }
 
 void Planner::set_drained_name(Instant now, std::string_view name, bool is_drained) {
@@ -211,11 +211,7 @@ void Planner::set_drained_name(Instant now, std::string_view name, bool is_drain
     return;
   }
   drained_names_.emplace(name);
-  std::vector<Entry*> kept;
-  for (const auto& [deadline, item] : item_deadlines_) {
-    if (Entry* const entry = items_.find(item); is_kept_for(*entry, name)) kept.push_back(entry);
-  }
-  for (Entry* const entry : kept) reconsider_withheld_item(now, *entry);
+  for (Entry* const entry : items_awaiting(name)) reconsider_withheld_item(now, *entry);
 }
 
 void Planner::on_outage(Instant at) {
@@ -257,6 +253,7 @@ void Planner::enter_state(Entry& entry, ItemState state, Instant deadline) {
     case ItemState::kWithheld:
       set_deadline(entry, deadline);
       ++withheld_counts_[histories_.at(&entry).why];
+      if (const auto worker = awaited_worker_of(histories_.at(&entry))) awaiting_items_.emplace(*worker, entry.first);
       break;
     case ItemState::kGranting:
       ++grants_in_flight_;
@@ -300,8 +297,10 @@ void Planner::leave_state(Entry& entry) {
     case ItemState::kRecalling: {
       const ItemHistory& history = histories_.at(&entry);
       item_deadlines_.erase({history.deadline, entry.first});
-      if (item.state == ItemState::kWithheld) --withheld_counts_[history.why];
-      if (item.state == ItemState::kRecalling) {
+      if (item.state == ItemState::kWithheld) {
+        --withheld_counts_[history.why];
+        if (const auto worker = awaited_worker_of(history)) awaiting_items_.erase({*worker, entry.first});
+      } else {
         --recalled_count_;
         --item.owner->outgoing_items;
         if (history.deadline == kNever) --item.owner->late_items;
@@ -520,7 +519,10 @@ void Planner::mark_item_free(Instant now, Entry& entry) {
 }
 
 void Planner::process_deadlines(Instant now) {
-  while (!item_deadlines_.empty() && item_deadlines_.begin()->first <= now) {
+  // The waits of a whole pool can end together. For the rest, next_deadline() has passed already.
+  constexpr size_t kDeadlinesPerPlanMax = 1024;
+  for (size_t left = kDeadlinesPerPlanMax;
+       left > 0 && !item_deadlines_.empty() && item_deadlines_.begin()->first <= now; --left) {
     Entry& entry = *items_.find(item_deadlines_.begin()->second);
     Item& item = entry.second;
     WorkerState* const owner = item.owner;
@@ -605,13 +607,16 @@ void Planner::for_each_worker(const std::function<void(const Worker&)>& visit) c
 }
 
 WorkerTroubles Planner::late_workers(Instant now) const {
-  const size_t withheld = std::reduce(withheld_counts_.begin(), withheld_counts_.end());
-  if (item_deadlines_.size() == withheld) return {};
+  if (recalled_count_ == 0) return {};
   StreaksBySession late;
-  for (const auto& [deadline, name] : item_deadlines_) {
+  for (auto at = item_deadlines_.begin(); at != item_deadlines_.end();) {
+    if (at->first > now && at->first != kNever) {
+      at = item_deadlines_.lower_bound({kNever, {}});
+      continue;
+    }
+    const std::string_view name = (at++)->second;
     const Item& item = items_.find(name)->second;
-    const bool is_overdue = item.state == ItemState::kRecalling && (deadline <= now || deadline == kNever);
-    if (!is_overdue) continue;
+    if (item.state != ItemState::kRecalling) continue;
     FailureStreak& items = late[item.owner->lease];
     ++items.count;
     items.last = name;

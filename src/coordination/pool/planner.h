@@ -176,6 +176,7 @@ class Planner {
  private:
   // A worker that has not answered a recall after this time is *late*. The recall stands, since the work is stopping.
   static constexpr Duration kRecallTimeout = std::chrono::seconds(60);
+  static constexpr std::string_view kAnyWorker{};
 
   struct WorkerState;
   enum class ItemState : uint8_t {
@@ -285,6 +286,7 @@ class Planner {
     bool is_donor = false;
     bool is_over_capacity = false;
     bool is_active = false;
+    bool is_leaver = false;  // it has left, and still owns items
     friend bool operator==(const Filing&, const Filing&) = default;
   };
   struct WorkerState : Worker {
@@ -326,7 +328,7 @@ class Planner {
   void apply_recorded_loss(Entry& entry, const std::optional<Loss>& recorded);
   void reconsider_withheld_item(Instant now, Entry& entry);
   void process_deadlines(Instant now);
-  [[nodiscard]] bool is_kept_for(const Entry& entry, std::string_view worker) const;
+  [[nodiscard]] std::vector<Entry*> items_awaiting(std::string_view worker);
 
   // ---- failures.cc ----
   [[nodiscard]] static uint32_t seconds_of(Instant now);
@@ -341,6 +343,8 @@ class Planner {
   // Returns the sessions that should not get the item. An owner that has kept it for a minute has cleared it.
   [[nodiscard]] std::span<const LeaseId> failed_on(Instant now, const Entry& entry) const;
   [[nodiscard]] bool is_held_back(Instant now, const ItemHistory& history) const;
+  // Returns the worker whose arrival may end the wait of a withheld item.
+  [[nodiscard]] static std::optional<std::string_view> awaited_worker_of(const ItemHistory& history);
   void probe_workers(Instant now, std::vector<Step>& steps, size_t steps_max);
   [[nodiscard]] Entry* pick_probe(Instant now, const WorkerState& member);
 
@@ -380,6 +384,8 @@ class Planner {
   ItemList stale_items_;
   // the deadlines of items that are withheld or being recalled
   std::set<std::pair<Instant, std::string_view>> item_deadlines_;
+  // The withheld items by awaited_worker_of(). The workers' names point into histories_.
+  std::set<std::pair<std::string_view, std::string_view>> awaiting_items_;
   std::set<std::string, std::less<>> unrecorded_losses_;
 
   std::map<LeaseId, WorkerState> workers_;
@@ -396,6 +402,7 @@ class Planner {
   size_t owned_count_ = 0;
   size_t grants_in_flight_ = 0;
   size_t recalled_count_ = 0;
+  size_t leaver_count_ = 0;
   std::set<std::string, std::less<>> ignored_items_;
   UnservedCounts withheld_counts_{};
 };

@@ -383,5 +383,23 @@ TEST(PlannerTest, ComesToRestAfterAnything) {
   }
 }
 
+TEST(PlannerCost, AReturnFreesOnlyItsOwnItemsAndWaitsEndInSlices) {
+  PlannerWorld world({.rejoin_window = std::chrono::minutes(1)});
+  world.worker("few", 1, 10);
+  world.worker("many", 2);
+  world.make(3010);
+  world.settle();
+  world.expire("few");
+  world.expire("many");
+  world.worker("few", 3, 10);
+  EXPECT_FALSE(world.planner.keeps_items_for("few"));
+  EXPECT_EQ(world.planner.unserved()[v1::KEPT], 3000U);
+  world.now += std::chrono::minutes(2);
+  (void)world.turn();
+  EXPECT_GT(world.planner.unserved()[v1::KEPT], 1500U);
+  world.run_for({});
+  EXPECT_FALSE(world.planner.keeps_items_for("many"));
+}
+
 }  // namespace
 }  // namespace conclave::coordination

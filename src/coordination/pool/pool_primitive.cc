@@ -5,7 +5,6 @@
 
 #include <fmt/format.h>
 
-#include "base/mark.h"
 #include "base/metric_label.h"
 #include "coordination/pool/pool_operations.h"
 
@@ -38,12 +37,6 @@ void PoolPrimitive::follow_events(Instant now, const keyspace::Applied& applied)
   // Only an internal command can create a pool or assign an item.
   const bool is_internal = applied.reply.header.kind == keyspace::CommandKind::kInternal;
   if (applied.event_count == 0 || !(is_internal || pools_.needs_events() || items_.needs_events())) return;
-  if (applied.event_count > options_.pool_events_per_entry_max) {
-    REACHED(pools_read_again);
-    pools_.begin_rebuild();
-    items_.on_too_many_events();
-    return;
-  }
   const bool has_expired_sessions = is_expiry(applied) && !applied.effects.leases_ended.empty();
   applied.events([&](const keyspace::Version& event) {
     pools_.on_event(now, backend_.view(), event, has_expired_sessions);
@@ -53,8 +46,12 @@ void PoolPrimitive::follow_events(Instant now, const keyspace::Applied& applied)
 }
 
 std::optional<Proposal> PoolPrimitive::next_proposal(Instant now) {
-  if (review_.is_running()) return std::nullopt;
+  // A plan may look at every worker, and a turn applies up to thousands of entries. The rest share one plan at its end.
+  constexpr size_t kPlansPerTurnMax = 8;
+  if (review_.is_running() || plans_in_turn_ == kPlansPerTurnMax) return std::nullopt;
+  const bool had_decisions = pools_.has_decisions();
   std::optional<Pools::Decision> decision = pools_.next_proposal(now, backend_.view(), backend_.feature_level());
+  if (had_decisions && !decision) ++plans_in_turn_;
   if (!decision) return std::nullopt;
   return Proposal{
       .command = std::move(decision->command),
@@ -68,6 +65,7 @@ bool PoolPrimitive::has_work() const {
 }
 
 void PoolPrimitive::work(Instant now) {
+  plans_in_turn_ = 0;
   items_.work();
   if (review_.is_running()) review_.work(now, backend_.view(), options_.pool_keys_per_turn);
   if (pools_.has_work()) pools_.work(now, backend_.view(), options_.pool_keys_per_turn);

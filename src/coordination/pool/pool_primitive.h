@@ -15,6 +15,7 @@ class PoolPrimitive final : public Primitive {
   [[nodiscard]] const Pools& pools() const { return pools_; }
   // A running task has the same ownership key as an item, so queues use this too.
   [[nodiscard]] SessionItems& items() { return items_; }
+  void reload(Instant now, ByteView pool) { pools_.reload(now, backend_.view(), std::string(pool)); }
 
   void on_applied(Instant now, const keyspace::Applied& applied) override;
   void rebuild() override { pools_.begin_rebuild(); }
@@ -23,6 +24,7 @@ class PoolPrimitive final : public Primitive {
   void set_leader_term(Term term) override { pools_.set_leader_term(term); }
   [[nodiscard]] std::optional<Proposal> next_proposal(Instant now) override;
   [[nodiscard]] Instant next_deadline() const override { return pools_.next_deadline(); }
+  void tick(Instant /*now*/) override { plans_in_turn_ = 0; }
   [[nodiscard]] bool has_work() const override;
   void work(Instant now) override;
 
@@ -42,6 +44,7 @@ class PoolPrimitive final : public Primitive {
   SessionItems items_;
   Pools pools_;
   WorkerReview review_;
+  size_t plans_in_turn_ = 0;
 };
 
 }  // namespace conclave::coordination

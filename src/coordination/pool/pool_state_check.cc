@@ -102,6 +102,7 @@ struct Planner::Totals {
   size_t weighted = 0;
   size_t reserved = 0;
   size_t histories = 0;
+  size_t awaiting = 0;
   size_t deadlines = 0;
 };
 
@@ -145,6 +146,9 @@ void Planner::check_state(StateCheck& check, const std::string& pool, const std:
   check.expect_count("stale items", stale_items_.size(), totals.states[ItemState::kStale]);
   check.expect_count("histories of items", histories_.size(), totals.histories);
   check.expect_count("deadlines of items", item_deadlines_.size(), totals.deadlines);
+  check.expect_count("items that await a worker", awaiting_items_.size(), totals.awaiting);
+  const auto is_leaver = [](const auto& each) { return each.second.filed.is_leaver; };
+  check.expect_count("leavers", leaver_count_, static_cast<size_t>(std::ranges::count_if(workers_, is_leaver)));
   check.expect(withheld_counts_ == totals.withheld, "the counts of withheld items are wrong");
   check_workers(check, totals);
 }
@@ -216,7 +220,12 @@ void Planner::check_item_filing(StateCheck& check, const Entry& entry, Totals& t
     ++totals.deadlines;
     const bool is_scheduled = history != histories_.end() && item_deadlines_.contains({history->second.deadline, name});
     check.expect(is_scheduled, "item {} has no deadline", name);
-    if (is_scheduled && item.state == ItemState::kWithheld) ++totals.withheld[history->second.why];
+    if (!is_scheduled || item.state != ItemState::kWithheld) return;
+    ++totals.withheld[history->second.why];
+    if (const auto worker = awaited_worker_of(history->second)) {
+      ++totals.awaiting;
+      check.expect(awaiting_items_.contains({*worker, name}), "item {} does not await its worker", name);
+    }
   }
 }
 

@@ -177,19 +177,28 @@ void Pools::begin_load_phase(LoadPhase phase) {
   next_key_to_load_.clear();
 }
 
+void Pools::forget_pool(const std::string& name) {
+  const auto found = pools_.find(name);
+  if (found == pools_.end()) return;
+  set_deadline(name, *found->second, kNever);
+  pools_.erase(found);
+  pools_to_plan_.erase(name);
+  // If the pool was being loaded, start loading the next pool from its beginning.
+  if (!pools_to_load_.empty() && pools_to_load_.front() == name) begin_load_phase(LoadPhase::kWorkers);
+  std::erase(pools_to_load_, name);
+}
+
+void Pools::reload(Instant now, const keyspace::View& view, const std::string& name) {
+  if (!contains(name)) return;
+  forget_pool(name);
+  std::erase_if(owner_changes_, [&](const auto& change) { return change.first.pool == name; });
+  refresh_settings(now, view, name);
+}
+
 void Pools::refresh_settings(Instant now, const keyspace::View& view, const std::string& name) {
   const std::optional<v1::PoolSettings> settings = pool_settings(view, name);
   const auto found = pools_.find(name);
-  if (!settings) {
-    if (found == pools_.end()) return;
-    set_deadline(name, *found->second, kNever);
-    pools_.erase(found);
-    pools_to_plan_.erase(name);
-    // If the deleted pool was being loaded, start loading the next pool from its beginning.
-    if (!pools_to_load_.empty() && pools_to_load_.front() == name) begin_load_phase(LoadPhase::kWorkers);
-    std::erase(pools_to_load_, name);
-    return;
-  }
+  if (!settings) return forget_pool(name);
   if (found != pools_.end()) {
     found->second->planner.set_settings(now, settings_of(*settings, balance_of(view, name)));
     pools_to_plan_.insert(name);

@@ -39,6 +39,9 @@ class Pools {
   // ---- The index ----
   // Clears the index. work() then reloads it in batches, and entries may be applied between batches.
   void begin_rebuild();
+  // Does the same for one pool, if it exists.
+  void reload(Instant now, const keyspace::View& view, const std::string& name);
+  [[nodiscard]] bool contains(ByteView pool) const { return pools_.contains(pool); }
   [[nodiscard]] bool needs_events() const { return !pools_.empty(); }
   // Queues the item that the event changed. `expired` is true if the event's entry expired sessions.
   void on_event(Instant now, const keyspace::View& view, const keyspace::Version& event, bool expired);
@@ -85,11 +88,11 @@ class Pools {
     Planner planner;
     uint64_t number = 0;  // distinguishes this pool from deleted pools of the same name
     bool is_loaded = false;
-    bool has_command_in_flight = false;  // a command has been proposed and has not completed
-    std::vector<std::string> items;      // the items that the command in flight changes
-    size_t steps_max = 0;                // the maximum number of steps in the next command
-    Instant deadline = kNever;           // the pool's deadline in pool_deadlines_
-    bool has_had_weights = false;        // other pools need not look for the weight of each item
+    bool has_command_in_flight = false;                // a command has been proposed and has not completed
+    std::vector<std::string> items;                    // the items that the command in flight changes
+    size_t steps_max = 0;                              // the maximum number of steps in the next command
+    Instant deadline = kNever;                         // the pool's deadline in pool_deadlines_
+    bool has_had_weights = false;                      // other pools need not look for the weight of each item
     std::set<std::string, std::less<>> ended_weights;  // items that are gone, but whose weight is still stored
   };
   struct PendingChange {
@@ -121,6 +124,7 @@ class Pools {
   // Refreshes up to `keys_max` items that have a timer. Returns the key at which to go on.
   std::optional<std::string> read_losses(Instant now, const keyspace::View& view, ByteView prefix, ByteView from,
                                          size_t keys_max);
+  void forget_pool(const std::string& name);
   void refresh_settings(Instant now, const keyspace::View& view, const std::string& name);
   void list_pools(Instant now, const keyspace::View& view, size_t keys_max);
   void begin_load_phase(LoadPhase phase);

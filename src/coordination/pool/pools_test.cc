@@ -132,7 +132,7 @@ TEST_F(PoolsTest, AFormerWorkerLearnsThatAVeryLargeEntryTookItsLastItem) {
   const std::string owner = ownership_key("p", "a");
   backend.apply({.kind = keyspace::CommandKind::kInternal}, CommandBuilder().put(owner, "w1", LeaseId(1)).build());
   ASSERT_EQ(stream.responses(), "1 items of p whole +a@2=");
-  backend.apply({.kind = keyspace::CommandKind::kInternal}, CommandBuilder().erase(owner).put("other", "", {}).build());
+  backend.apply({.kind = keyspace::CommandKind::kInternal}, CommandBuilder().put("other", "", {}).erase(owner).build());
   EXPECT_EQ(stream.responses(), "1 items of p whole");
 }
 

@@ -94,8 +94,8 @@ std::optional<std::string> Queues::build_assignments(Instant now, const keyspace
   if (may_have_no_queue_) return command.builder.erase_record(kQueueSequencerRecordKey).build();
   add_queue_sequencer_write(command.builder);
   clean_up_owners(command);
-  queues_to_plan_.merge(queues_behind_suspects_);
-  queues_behind_suspects_.clear();
+  queues_to_plan_.merge(passed_over_queues_);
+  passed_over_queues_.clear();
   assign_in_turns(command);
   if (!record_streaks(command) && in_flight_changes_.empty()) return std::nullopt;
   command.runs.add_to(command.builder);
@@ -107,18 +107,18 @@ bool Queues::record_streaks(Command& out) {
   if (out.feature_level < kBalanceFeatureLevel) streaks_to_record_.clear();
   for (; !streaks_to_record_.empty(); streaks_to_record_.erase(streaks_to_record_.begin())) {
     const auto& [name, queue] = *queues_.find(*streaks_to_record_.begin());
-    if (add_failing_records(out.view, name, queue.failures.failing_streaks(), out.builder)) return true;
+    if (queue.is_loaded && add_failing_records(out.view, name, queue.failures.failing_streaks(), out.builder))
+      return true;
   }
   return false;
 }
 
-// Namespaces take turns task by task, however many queues each has.
+// Namespaces take turns task by task, however many queues each has, and so do the queues of a namespace.
 void Queues::assign_in_turns(Command& out) {
   std::map<keyspace::NamespaceId, std::deque<std::string>> lines;
   for (const std::string& name : queues_to_plan_) lines[id_of(out.view.namespaces().of_name(name))].push_back(name);
-  // The queues that share a rate take turns too, or the first by name would use all of it.
   for (auto& [space, names] : lines) {
-    if (const auto last = last_paid_queues_.find(space); last != last_paid_queues_.end())
+    if (const auto last = last_served_queues_.find(space); last != last_served_queues_.end())
       std::ranges::rotate(names, std::ranges::upper_bound(names, last->second));
   }
   while (out.events_left > 0 && !lines.empty()) {
@@ -127,7 +127,9 @@ void Queues::assign_in_turns(Command& out) {
     std::deque<std::string>& names = line->second;
     if (assign_next(names.front(), out)) {
       last_served_namespace_ = line->first;
-      if (delivery_rates_.contains(line->first)) last_paid_queues_[line->first] = names.front();
+      last_served_queues_[line->first] = names.front();
+      names.push_back(names.front());
+      names.pop_front();
       continue;
     }
     queues_to_plan_.erase(names.front());
@@ -231,7 +233,10 @@ Queues::Choice Queues::choose_task(LeaseId lease, Command& out) {
   const Consumers::Consumer& consumer = consumers_.at(lease);
   for (const std::string& name : consumer.record.queues) {
     const auto found = queues_.find(name);
-    if (found == queues_.end() || !may_start(out, *found)) continue;
+    if (found == queues_.end()) continue;
+    // A queue that is being loaded may have a task that comes first.
+    if (!found->second.is_loaded && !found->second.settings.paused()) return {};
+    if (!may_start(out, *found)) continue;
     const WorkerFailures& failures = found->second.failures;
     if (failures.is_set_aside({lease, consumer.record.worker})) {
       if (const Choice choice = choose_for_set_aside(lease, *found, out); choice.task != nullptr) return choice;
@@ -269,7 +274,7 @@ bool Queues::assign_next(const std::string& name, Command& out) {
     }
     if (best.task != nullptr && (best.reluctance == 0 || ++sought > kBetterConsumersSoughtMax)) break;
     if (choice.task != nullptr || found->second.failures.is_set_aside(who(lease))) continue;
-    queues_behind_suspects_.insert(name);
+    passed_over_queues_.insert(name);
     if (!has_ordinary) break;
   }
   if (best.task == nullptr) return false;

@@ -15,6 +15,8 @@
 namespace conclave::coordination {
 
 inline constexpr uint32_t kQueuePageEntriesMax = 1000;
+inline constexpr uint32_t kTasksPerStep = 128;
+inline constexpr uint32_t kWorkUnitsPerTask = 4;
 
 template <class Request>
 class QueueCall : public ReadModifyWriteCall {

@@ -15,6 +15,8 @@ extern const InspectionFactory kDeleteQueue;
 extern const InspectionFactory kListTasks;
 extern const InspectionFactory kDescribeTask;
 extern const InspectionFactory kCancelTask;
+
+// These are in pass_calls.cc.
 extern const InspectionFactory kPurgeQueue;
 extern const InspectionFactory kRetryTasks;
 

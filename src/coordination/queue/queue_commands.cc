@@ -4,6 +4,7 @@
 
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
+#include "coordination/schedule/runs.h"
 #include "coordination/work/pool_records.h"
 #include "keyspace/common/digest.h"
 
@@ -68,6 +69,18 @@ void add_task_reset(const keyspace::View& view, const TaskName& name, CommandBui
 
 void add_unique_mark_erasure(const keyspace::View& view, const TaskName& name, CommandBuilder& command) {
   erase_record_if_present(view, unique_mark_key(name), command);
+}
+
+void add_task_deletion(const keyspace::View& view, uint64_t feature_level, ByteView queue,
+                       const keyspace::KeyValue& task, CommandBuilder& command) {
+  command.if_attached_to_lease(task.key, {}).erase(task.key);
+  const TaskName name{.queue = queue, .task = task_name_of(queue, task)};
+  add_unique_mark_erasure(view, name, command);
+  // Only a schedule's last run changes its progress here, so a command that deletes many tasks writes that once.
+  RunChanges runs(view, feature_level);
+  if (!runs.on_end(name, v1::LastRun::CANCELLED)) return;
+  // With this guard the command still counts as a release, which no quota or rate stops.
+  runs.add_to(command.if_create_revision(task.key, task.create));
 }
 
 void add_done_timer(const TaskName& name, uint64_t unique_for_ms, CommandBuilder& command) {

@@ -27,6 +27,9 @@ void add_task_delay(const keyspace::View& view, uint64_t feature_level, const Ta
 void add_task_reset(const keyspace::View& view, const TaskName& name, CommandBuilder& command);
 // Erases the mark that makes a task unique, so that its name is not remembered as done.
 void add_unique_mark_erasure(const keyspace::View& view, const TaskName& name, CommandBuilder& command);
+// A task that an operator deletes is not done, so its name is free again. The leader erases its other records.
+void add_task_deletion(const keyspace::View& view, uint64_t feature_level, ByteView queue,
+                       const keyspace::KeyValue& task, CommandBuilder& command);
 // Remembers the name of a task that is done.
 void add_done_timer(const TaskName& name, uint64_t unique_for_ms, CommandBuilder& command);
 

@@ -17,7 +17,6 @@ namespace conclave::coordination {
 QueuePrimitive::QueuePrimitive(const SessionParts& parts, SessionItems& items)
     : options_(parts.options),
       backend_(parts.backend),
-      registry_(parts.registry),
       operations_(parts.operations),
       queues_(permission_check_of(backend_),
               [this](Instant now) {
@@ -58,18 +57,13 @@ void QueuePrimitive::follow_events(Instant now, const keyspace::Applied& applied
   const bool is_internal = applied.reply.header.kind == keyspace::CommandKind::kInternal;
   if (applied.event_count == 0 || !(is_internal || queues_.needs_events())) return;
   std::vector<SessionId> owners;
-  if (applied.event_count > options_.pool_events_per_entry_max) {
-    queues_.begin_rebuild();
-    owners = registry_.all_sessions();
-  } else {
-    const bool has_expired_sessions = is_expiry(applied) && !applied.effects.leases_ended.empty();
-    applied.events([&](const keyspace::Version& event) {
-      queues_.on_event(now, event, has_expired_sessions);
-      if (event.lease() == 0 || !event.key->bytes().starts_with(kOwnershipKeyPrefix)) return;
-      const SessionId owner = session_of(LeaseId(event.lease()));
-      if (owners.empty() || owners.back() != owner) owners.push_back(owner);
-    });
-  }
+  const bool has_expired_sessions = is_expiry(applied) && !applied.effects.leases_ended.empty();
+  applied.events([&](const keyspace::Version& event) {
+    queues_.on_event(now, event, has_expired_sessions);
+    if (event.lease() == 0 || !event.key->bytes().starts_with(kOwnershipKeyPrefix)) return;
+    const SessionId owner = session_of(LeaseId(event.lease()));
+    if (owners.empty() || owners.back() != owner) owners.push_back(owner);
+  });
   for (const SessionId owner : owners) operations_.resume(now, owner);
 }
 

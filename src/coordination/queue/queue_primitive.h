@@ -12,6 +12,7 @@ class QueuePrimitive final : public Primitive {
  public:
   QueuePrimitive(const SessionParts& parts, SessionItems& items);
   [[nodiscard]] const Queues& queues() const { return queues_; }
+  void reload(ByteView queue) { queues_.reload(queue); }
 
   void on_applied(Instant now, const keyspace::Applied& applied) override;
   void rebuild() override { queues_.begin_rebuild(); }
@@ -31,7 +32,6 @@ class QueuePrimitive final : public Primitive {
 
   const CoordinatorOptions& options_;
   SessionsBackend& backend_;
-  StreamRegistry& registry_;
   Operations& operations_;
   Queues queues_;
   WorkerReview review_;

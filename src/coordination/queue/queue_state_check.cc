@@ -46,7 +46,7 @@ void Queues::check_state(StateCheck& check) const {
   });
   check.begin("queues");
   check.expect_count("queues", queues_.size(), queues);
-  check.expect(is_fully_loaded_, "all are loaded, but the index does not know it");
+  check.expect(knows_all_owners_, "all are loaded, but the index does not know it");
   check.expect(in_flight_changes_.empty() || !pacer_.may_propose(), "changes are in flight without a command");
   check.expect_count("unprocessed losses", losses_in_entry_.size(), 0);
   for (const auto& [queue, task] : owners_to_clean_up_) {

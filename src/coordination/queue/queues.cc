@@ -24,17 +24,27 @@ void Queues::begin_rebuild() {
   pending_changes_.clear();
   owners_to_clean_up_.clear();
   queues_to_plan_.clear();
-  queues_behind_suspects_.clear();
+  passed_over_queues_.clear();
   rate_deadlines_.clear();
   streaks_to_record_.clear();
-  queues_to_load_.clear();
   in_flight_changes_.clear();
   pacer_.forget();
-  is_fully_loaded_ = false;
+  knows_all_owners_ = false;
   is_listing_queues_ = true;
   may_have_no_queue_ = true;
   next_key_to_list_.assign(kConsumerRecordPrefix);
-  begin_load_phase(LoadPhase::kTasks);
+}
+
+void Queues::reload(ByteView name) {
+  const auto found = queues_.find(name);
+  if (found == queues_.end()) return;
+  Queue& queue = found->second;
+  // Loading finds only what still exists.
+  for (const auto& [token, task] : queue.running_by_token)
+    queue_change({.queue = found->first, .task = std::string(task), .created = {}});
+  for (const auto& [task, loss] : queue.losses) queue_change({.queue = found->first, .task = task, .created = {}});
+  garbage_.take(queue.ready_later);
+  begin_loading(*found);
 }
 
 void Queues::on_event(Instant now, const keyspace::Version& event, bool expired) {
@@ -166,9 +176,10 @@ void Queues::work(Instant now, const keyspace::View& view, size_t keys_max) {
   if (keys_max == 0) return;
   if (is_listing_queues_) {
     list_queues(now, view, keys_max);
-  } else if (!queues_to_load_.empty()) {
+  } else if (is_loading()) {
     load_next_batch(view, keys_max);
   }
+  if (!is_listing_queues_ && owners_to_load_.empty()) knows_all_owners_ = true;
 }
 
 size_t Queues::process_changes(const keyspace::View& view, size_t keys_max) {
@@ -197,10 +208,7 @@ void Queues::declare_queue(Instant now, ByteView name, ByteView settings) {
   for (const LeaseId lease : consumers_.all_for(name))
     queue.failures.set_worker(now, who(lease), consumers_.at(lease).is_active());
   // The tasks are sorted into other lines by loading them again, in slices.
-  discard_tasks(*found);
-  queue.waiting = Backlog(queue.settings.running_per_key_max());
-  for (const auto& [token, task] : queue.running_by_token) queue.waiting.on_started(task, token);
-  queues_to_load_.push_back(found->first);
+  begin_loading(*found);
 }
 
 void Queues::forget_queue(ByteView name) {
@@ -216,7 +224,7 @@ void Queues::forget_queue(ByteView name) {
   streaks_to_record_.erase(found->first);
   queues_.erase(found);
   may_have_no_queue_ = true;
-  if (!is_loading()) is_fully_loaded_ = true;
+  if (!is_loading()) knows_all_owners_ = true;
 }
 
 // Forgets the tasks that do not run, and stops loading them.
@@ -229,8 +237,8 @@ void Queues::discard_tasks(QueueMap::value_type& entry) {
   for (InFlightChange& change : in_flight_changes_) {
     if (change.queue == name) change.is_counted = false;
   }
-  if (!queues_to_load_.empty() && queues_to_load_.front() == name) begin_load_phase(LoadPhase::kTasks);
-  std::erase(queues_to_load_, name);
+  owners_to_load_.erase(name);
+  tasks_to_load_.erase(name);
 }
 
 v1::QueueSettings Queues::settings_of(const keyspace::View& view, ByteView queue) const {
@@ -360,7 +368,7 @@ void Queues::count_outcome(const keyspace::View& view, QueueMap::value_type& ent
 }
 
 void Queues::note_streaks(QueueMap::value_type& entry) {
-  if (entry.second.failures.take_change()) streaks_to_record_.insert(entry.first);
+  if (!entry.second.failures.take_changes().empty()) streaks_to_record_.insert(entry.first);
 }
 
 void Queues::remove_running_task(Queue& queue, RunningTasks::iterator task) {
@@ -392,38 +400,46 @@ void Queues::list_queues(Instant now, const keyspace::View& view, size_t keys_ma
       });
   is_listing_queues_ = next.has_value();
   if (next) next_key_to_list_ = *next;
-  if (!is_loading()) is_fully_loaded_ = true;
 }
 
-void Queues::begin_load_phase(LoadPhase phase) {
-  load_phase_ = phase;
-  next_key_to_load_.clear();
+void Queues::begin_loading(QueueMap::value_type& entry) {
+  auto& [name, queue] = entry;
+  discard_tasks(entry);
+  queue.waiting = Backlog(queue.settings.running_per_key_max());
+  for (const auto& [token, task] : queue.running_by_token) queue.waiting.on_started(task, token);
+  owners_to_load_[name] = ownership_key(name, {});
 }
 
-// Loads a batch of the next queue: first its tasks, then the owners of deleted tasks.
+// The running tasks of all queues come first, because no consumer's room is known without them. Queues take turns, so
+// a short one is served while a long one is still being loaded.
 void Queues::load_next_batch(const keyspace::View& view, size_t keys_max) {
-  const std::string queue = queues_to_load_.front();
-  const std::string prefix = load_phase_ == LoadPhase::kTasks ? item_key(queue, {}) : ownership_key(queue, {});
-  if (next_key_to_load_.empty()) next_key_to_load_ = prefix;
+  const bool is_at_owners = !owners_to_load_.empty();
+  Scans& scans = is_at_owners ? owners_to_load_ : tasks_to_load_;
+  auto scan = scans.upper_bound(last_loaded_queue_);
+  if (scan == scans.end()) scan = scans.begin();
+  last_loaded_queue_ = scan->first;
+  const std::string& queue = last_loaded_queue_;
+  const std::string prefix = is_at_owners ? ownership_key(queue, {}) : item_key(queue, {});
   const std::optional<std::string> next =
-      scan_direct_children(view, prefix, next_key_to_load_, keys_max, [&](ByteView name, const keyspace::KeyValue&) {
+      scan_direct_children(view, prefix, scan->second, keys_max, [&](ByteView name, const keyspace::KeyValue&) {
         if (is_item_name(name)) refresh_task(view, {.queue = queue, .task = std::string(name), .created = {}});
         return true;
       });
   if (next) {
-    next_key_to_load_ = *next;
-  } else if (load_phase_ == LoadPhase::kTasks) {
-    begin_load_phase(LoadPhase::kOwners);
-  } else {
-    begin_load_phase(LoadPhase::kTasks);
-    queues_to_load_.pop_front();
-    Queue& loaded = queues_.find(queue)->second;
-    loaded.is_loaded = true;
-    for (const auto& [lease, streak] : recorded_streaks(view, queue))
-      loaded.failures.set_recorded_streak(changed_at_, lease, streak);
-    queues_to_plan_.insert(queue);
-    if (!is_loading()) is_fully_loaded_ = true;
+    scan->second = *next;
+    return;
   }
+  scans.erase(scan);
+  if (is_at_owners) {
+    tasks_to_load_[queue] = item_key(queue, {});
+    return;
+  }
+  Queue& loaded = queues_.find(queue)->second;
+  loaded.is_loaded = true;
+  for (const auto& [lease, streak] : recorded_streaks(view, queue))
+    loaded.failures.set_recorded_streak(changed_at_, lease, streak);
+  queues_to_plan_.insert(queue);
+  streaks_to_record_.insert(queue);
 }
 
 // ---- Status and metrics ----

@@ -52,6 +52,9 @@ class Queues {
   // ---- The index ----
   // Clears the index. work() then reloads it in batches, and entries may be applied between batches.
   void begin_rebuild();
+  // Loads one queue again, if it exists, after deletions that on_event() was not told about. The others go on.
+  void reload(ByteView name);
+  [[nodiscard]] bool contains(ByteView queue) const { return queues_.contains(queue); }
   [[nodiscard]] bool needs_events() const { return !queues_.empty(); }
   void record_revision_time(Instant now, Revision revision) {
     changed_at_ = now;
@@ -165,10 +168,12 @@ class Queues {
     uint32_t runs_among_max = 0;
     bool is_counted = false;  // in the queue's starts_in_flight and its backlog
   };
-  enum class LoadPhase : uint8_t { kTasks, kOwners };
+  using Scans = std::map<std::string, std::string>;  // the key at which to go on, by queue
 
   // ---- queues.cc ----
-  [[nodiscard]] bool is_loading() const { return is_listing_queues_ || !queues_to_load_.empty(); }
+  [[nodiscard]] bool is_loading() const {
+    return is_listing_queues_ || !owners_to_load_.empty() || !tasks_to_load_.empty();
+  }
   [[nodiscard]] WorkerFailures::Who who(LeaseId lease) const { return {lease, consumers_.at(lease).record.worker}; }
   // Returns the task's record as it will be once its last loss is stored.
   [[nodiscard]] static std::optional<TaskRecord> record_with_loss(const keyspace::View& view,
@@ -190,8 +195,8 @@ class Queues {
   void forget_queue(ByteView name);
   void discard_tasks(QueueMap::value_type& entry);
   void list_queues(Instant now, const keyspace::View& view, size_t keys_max);
+  void begin_loading(QueueMap::value_type& entry);
   void load_next_batch(const keyspace::View& view, size_t keys_max);
-  void begin_load_phase(LoadPhase phase);
 
   // ---- assignment.cc ----
   struct Command;
@@ -202,7 +207,7 @@ class Queues {
     uint32_t reluctance = 0;
   };
   [[nodiscard]] bool may_propose() const {
-    return leader_term_ != Term() && is_fully_loaded_ && pacer_.may_propose() && pending_changes_.empty();
+    return leader_term_ != Term() && knows_all_owners_ && pacer_.may_propose() && pending_changes_.empty();
   }
   [[nodiscard]] std::optional<std::string> drop_abandoned_takes(Instant now) const;
   [[nodiscard]] std::optional<std::string> build_assignments(Instant now, const keyspace::View& view,
@@ -253,21 +258,22 @@ class Queues {
   std::vector<InFlightChange> in_flight_changes_;
   std::set<std::pair<Instant, std::string>> rate_deadlines_;  // also for the end of a rest
   std::set<std::string, std::less<>> streaks_to_record_;  // queues whose records of failing consumers may be outdated
-  std::set<std::string> queues_behind_suspects_;          // queues that a draining consumer has passed over
+  std::set<std::string> passed_over_queues_;              // queues that a consumer with room has passed over
   // Pacing the assignments, and not the messages, delays nothing else on a worker's stream.
   std::map<keyspace::NamespaceId, RateLimit> delivery_rates_;
-  std::map<keyspace::NamespaceId, std::string> last_paid_queues_;
+  std::map<keyspace::NamespaceId, std::string> last_served_queues_;
   keyspace::NamespaceId last_served_namespace_;
   std::string next_queue_to_clean_up_;
   bool may_have_no_queue_ = false;  // if so, the sequencer's record has to go
 
   // These fields track the progress of a rebuild.
   bool is_listing_queues_ = false;
-  bool is_fully_loaded_ = false;  // the index is fully loaded, so the consumers' task counts are correct
+  bool knows_all_owners_ =
+      false;  // the running tasks of all queues are loaded, so the consumers' task counts are correct
   std::string next_key_to_list_;
-  std::deque<std::string> queues_to_load_;
-  LoadPhase load_phase_ = LoadPhase::kTasks;
-  std::string next_key_to_load_;
+  Scans owners_to_load_;
+  Scans tasks_to_load_;
+  std::string last_loaded_queue_;
 };
 
 }  // namespace conclave::coordination

@@ -35,14 +35,18 @@ TaskCleanup::TaskCleanup(const SessionParts& parts)
 
 void TaskCleanup::rebuild() {
   tasks_to_check_.clear();
-  swept_kinds_ = 0;
-  next_key_to_sweep_.clear();
+  for (const std::string_view kind : kRecordsOfTasks) sweeps_[std::string(kind)].clear();
+}
+
+void TaskCleanup::reload(ByteView queue) {
+  if (!has_records_in(queue)) return;
+  for (const std::string_view kind : kRecordsOfTasks)
+    sweeps_[record_key_of_task(kind, {.queue = queue, .task = {}})].clear();
 }
 
 void TaskCleanup::on_applied(Instant /*now*/, const keyspace::Applied& applied) {
   for (const keyspace::RecordChange& change : applied.effects.records) on_record(change);
   if (applied.event_count == 0 || queues_with_records_.empty()) return;
-  if (applied.event_count > options_.events_per_entry_max) return rebuild();
   applied.events([this](const keyspace::Version& event) {
     if (!event.is_tombstone() && event.version == 1) return;
     const std::optional<PoolItemName> name = parse_item_key(event.key->bytes());
@@ -64,8 +68,7 @@ void TaskCleanup::on_record(const keyspace::RecordChange& change) {
 
 // Reaching feature level 6 needs another sweep, which rewrites the records of the older format.
 bool TaskCleanup::is_sweeping() const {
-  return swept_kinds_ < kRecordsOfTasks.size() ||
-         sweeps_with_timers_ != (backend_.feature_level() >= kTimersFeatureLevel);
+  return !sweeps_.empty() || sweeps_with_timers_ != (backend_.feature_level() >= kTimersFeatureLevel);
 }
 
 bool TaskCleanup::has_work() const {
@@ -87,15 +90,15 @@ void TaskCleanup::work(Instant /*now*/) {
 
 void TaskCleanup::sweep(size_t records_max) {
   const bool has_timers = backend_.feature_level() >= kTimersFeatureLevel;
-  if (has_timers != std::exchange(sweeps_with_timers_, has_timers)) {
-    swept_kinds_ = 0;
-    next_key_to_sweep_.clear();
-  }
-  const std::string_view kind = kRecordsOfTasks.at(swept_kinds_);
-  const std::string from = std::exchange(next_key_to_sweep_, {});
-  backend_.view().scan_records(kind, from, SIZE_MAX, [&](ByteView key, const keyspace::Record&) {
+  if (has_timers != std::exchange(sweeps_with_timers_, has_timers)) rebuild();
+  const std::string& prefix = sweeps_.begin()->first;
+  std::string& next_key = sweeps_.begin()->second;
+  const std::string_view kind =
+      *std::ranges::find_if(kRecordsOfTasks, [&](std::string_view each) { return prefix.starts_with(each); });
+  const std::string from = std::exchange(next_key, {});
+  backend_.view().scan_records(prefix, from, SIZE_MAX, [&](ByteView key, const keyspace::Record&) {
     if (records_max-- == 0) {
-      next_key_to_sweep_ = key;
+      next_key = key;
       return false;
     }
     if (const std::optional<TaskName> name = parse_task_record_key(key, kind)) {
@@ -104,7 +107,7 @@ void TaskCleanup::sweep(size_t records_max) {
     }
     return true;
   });
-  if (next_key_to_sweep_.empty()) ++swept_kinds_;
+  if (next_key.empty()) sweeps_.erase(sweeps_.begin());
 }
 
 void TaskCleanup::check(const TaskName& name) {

@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <map>
 #include <optional>
 #include <set>
 #include <string>
@@ -24,6 +25,9 @@ namespace conclave::coordination {
 class TaskCleanup final : public Primitive {
  public:
   explicit TaskCleanup(const SessionParts& parts);
+  [[nodiscard]] bool has_records_in(ByteView queue) const { return queues_with_records_.contains(queue); }
+  // Checks all records of one queue again.
+  void reload(ByteView queue);
 
   void on_applied(Instant now, const keyspace::Applied& applied) override;
   void rebuild() override;
@@ -54,9 +58,8 @@ class TaskCleanup final : public Primitive {
   std::set<Name> tasks_to_clean_;
   std::string next_queue_to_clean_;  // Namespaces take turns at being the first in a command.
 
-  // A sweep checks all records, one kind after another.
-  size_t swept_kinds_ = 0;
-  std::string next_key_to_sweep_;
+  // A sweep checks all records with a prefix. This has the key at which each goes on, by its prefix.
+  std::map<std::string, std::string> sweeps_;
   bool sweeps_with_timers_ = false;  // the cluster had feature level 6 when the sweep began
 
   bool is_leader_ = false;

@@ -21,9 +21,11 @@ void Timers::check_state(StateCheck& check) const {
     ++(written->is_started ? started : unstarted);
     const bool is_scheduled =
         written->is_started
-            ? started_by_due_.contains({.owner = timer.owner, .time = timer.time, .key = &own_key})
-            : unstarted_by_due_.contains({.owner = timer.owner, .time = local_due_of(timer), .key = &own_key}) &&
-                  unstarted_by_age_.contains({.owner = timer.owner, .time = timer.applied_at, .key = &own_key});
+            ? started_by_due_.contains({.owner = timer.owner, .line = timer.line, .time = timer.time, .key = &own_key})
+            : unstarted_by_due_.contains(
+                  {.owner = timer.owner, .line = timer.line, .time = local_due_of(timer), .key = &own_key}) &&
+                  unstarted_by_age_.contains(
+                      {.owner = timer.owner, .line = timer.line, .time = timer.applied_at, .key = &own_key});
     check.expect(is_scheduled, "it is not scheduled");
   });
   check.begin("timers");

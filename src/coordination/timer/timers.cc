@@ -9,6 +9,7 @@
 
 #include "base/mark.h"
 #include "coordination/common/command_builder.h"
+#include "keyspace/common/digest.h"
 
 namespace conclave::coordination {
 namespace {
@@ -21,8 +22,14 @@ constexpr int kTicksPerRemainingDelay = 8;
 // A timer is started when it is this old, together with all that are half as old. So starts come in batches, and a
 // timer that is short or is replaced at once needs none.
 constexpr Duration kTimerStartAge = std::chrono::milliseconds(250);
-// A command with this many timers is applied and indexed in about a millisecond, even among a million.
-constexpr size_t kTimersPerCommandMax = 32;
+// A command with this many timers is applied and indexed in a few milliseconds, even among a million.
+constexpr size_t kTimersPerCommandMax = 128;
+
+// Each kind of timer has a line for each queue or pool. The delays of locks have no such name, and share one.
+uint64_t timer_line_of(ByteView key) {
+  const size_t name_end = key.find('\0');
+  return name_end == ByteView::npos ? 0 : keyspace::hash_bytes(key.substr(0, name_end), 0);
+}
 
 }  // namespace
 
@@ -118,7 +125,10 @@ void Timers::refresh(Instant now, ByteView key) {
     timers_.erase(found);
     return;
   }
-  found->second = {.time = written->time, .applied_at = written->is_started ? kNever : now, .owner = owner_of(key)};
+  found->second = {.time = written->time,
+                   .applied_at = written->is_started ? kNever : now,
+                   .owner = owner_of(key),
+                   .line = timer_line_of(key)};
   schedule(*found);
   count_delay(*found, 1);
 }
@@ -145,16 +155,17 @@ keyspace::NamespaceId Timers::owner_of(ByteView key) const {
 void Timers::schedule(const TimerMap::value_type& entry) {
   const auto& [key, timer] = entry;
   if (timer.applied_at == kNever)
-    return started_by_due_.insert({.owner = timer.owner, .time = timer.time, .key = &key});
-  unstarted_by_due_.insert({.owner = timer.owner, .time = local_due_of(timer), .key = &key});
-  unstarted_by_age_.insert({.owner = timer.owner, .time = timer.applied_at, .key = &key});
+    return started_by_due_.insert({.owner = timer.owner, .line = timer.line, .time = timer.time, .key = &key});
+  unstarted_by_due_.insert({.owner = timer.owner, .line = timer.line, .time = local_due_of(timer), .key = &key});
+  unstarted_by_age_.insert({.owner = timer.owner, .line = timer.line, .time = timer.applied_at, .key = &key});
 }
 
 void Timers::unschedule(const TimerMap::value_type& entry) {
   const auto& [key, timer] = entry;
-  if (timer.applied_at == kNever) return started_by_due_.erase({.owner = timer.owner, .time = timer.time, .key = &key});
-  unstarted_by_due_.erase({.owner = timer.owner, .time = local_due_of(timer), .key = &key});
-  unstarted_by_age_.erase({.owner = timer.owner, .time = timer.applied_at, .key = &key});
+  if (timer.applied_at == kNever)
+    return started_by_due_.erase({.owner = timer.owner, .line = timer.line, .time = timer.time, .key = &key});
+  unstarted_by_due_.erase({.owner = timer.owner, .line = timer.line, .time = local_due_of(timer), .key = &key});
+  unstarted_by_age_.erase({.owner = timer.owner, .line = timer.line, .time = timer.applied_at, .key = &key});
 }
 
 // A namespace can be put around a team whose timers are running.
@@ -182,8 +193,8 @@ Duration Timers::tick_interval() const {
 }
 
 Instant Timers::next_command_at() const {
-  if (!is_leader_ || next_key_to_load_ || !pacer_.may_propose()) return kNever;
-  if (timers_.empty()) return has_clock_record_ ? clock_.at : kNever;
+  if (!is_leader_ || !is_clock_read_ || !pacer_.may_propose()) return kNever;
+  if (timers_.empty()) return has_clock_record_ && !next_key_to_load_ ? clock_.at : kNever;
   Instant next = kNever;
   if (!started_by_due_.empty()) {
     next = std::min(clock_.at + tick_interval(), local_time_of(started_by_due_.earliest()));
@@ -208,7 +219,7 @@ std::optional<Proposal> Timers::next_proposal(Instant now) {
   for (const std::string* const key : batch.ends) add_end(*key, command);
   for (const std::string* const key : batch.starts) add_start(now, *key, command);
   const size_t ended = batch.ends.size();
-  if (ended == timers_.size()) {
+  if (ended == timers_.size() && !next_key_to_load_) {
     command.erase_record(kClockRecordKey);
   } else {
     command.put_record(kClockRecordKey, encode_clock(clock_at(now)), {});
@@ -223,11 +234,11 @@ Timers::Batch Timers::next_batch(Instant now) {
   const size_t count_max = pacer_.batch_size();
   const auto started = started_by_due_.due_in_turns([&](Duration due) { return local_time_of(due) <= now; }, count_max);
   const auto unstarted = unstarted_by_due_.due_in_turns([&](Instant due) { return due <= now; }, count_max);
-  // An end is more urgent than a start, but only within a namespace.
-  std::set<keyspace::NamespaceId> with_ends;
+  // An end is more urgent than a start, but only within a line.
+  std::set<NamespaceLines<Instant>::Line> with_ends;
   if (started.size() + unstarted.size() >= count_max) {
-    for (const auto& entry : started) with_ends.insert(entry.owner);
-    for (const auto& entry : unstarted) with_ends.insert(entry.owner);
+    for (const auto& entry : started) with_ends.insert(entry.place());
+    for (const auto& entry : unstarted) with_ends.insert(entry.place());
   }
   const auto is_old = [&](Instant applied_at) { return applied_at + kTimerStartAge / 2 <= now; };
   auto starts = unstarted_by_age_.due_in_turns(is_old, count_max, with_ends);

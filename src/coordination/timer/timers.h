@@ -5,7 +5,7 @@
 // leader *starts* the timer: it replaces the length with the reading of the clock at which the timer is due. Every
 // command of the leader also writes the clock's reading, and each server counts on from the last one that it applied.
 //
-// Namespaces take turns at the leader's commands, timer by timer.
+// Namespaces take turns at the leader's commands, timer by timer, and so do the queues and pools of a namespace.
 #pragma once
 
 #include <functional>
@@ -50,6 +50,7 @@ class Timers final : public Primitive {
     Duration time{};              // as in TimerRecord
     Instant applied_at = kNever;  // kNever once the timer is started
     keyspace::NamespaceId owner;
+    uint64_t line = 0;
   };
   using TimerMap = std::map<std::string, Timer, std::less<>>;
   // The keys of the timers that one command ends and starts.

@@ -51,6 +51,26 @@ TEST_F(TimerTurnsTest, ATimerOvertakesThoseOfAnotherNamespaceThatFellDueBefore) 
   }
 }
 
+TEST_F(TimerTurnsTest, ATimerOvertakesThoseOfAnotherQueue) {
+  for (const Duration until_started : {0s, 1s}) {
+    add_timers("emails", kBacklog, 10s);
+    add_timers("payments", 1, 11s);
+    backend_.advance(until_started);
+    EXPECT_EQ(entries_until_gone(20s, timer_of("payments", 0)), 1U);
+    backend_.settle();
+  }
+}
+
+TEST_F(TimerTurnsTest, TheClockStaysWhileTimersAreStillBeingLoaded) {
+  add_timers("a", static_cast<int>(CoordinatorOptions().pool_keys_per_turn), 10s);
+  add_timers("z", 1, 1h);
+  backend_.advance(1s);
+  backend_.coordinator().before_state_replaced(backend_.now);
+  backend_.coordinator().work(backend_.now);
+  EXPECT_EQ(entries_until_gone(20s, timer_of("a", 99)), 2U);
+  EXPECT_NE(backend_.view().system_record(kClockRecordKey), nullptr);
+}
+
 TEST_F(TimerTurnsTest, ATimerIsStartedWhileThoseOfAnotherNamespaceEnd) {
   create_namespace("a", 1);
   add_timers("a/q", kBacklog, 1s);
@@ -62,11 +82,11 @@ TEST_F(TimerTurnsTest, ATimerIsStartedWhileThoseOfAnotherNamespaceEnd) {
 }
 
 TEST_F(TimerTurnsTest, RunningTimersJoinTheLineOfANewNamespace) {
-  add_timers("a/q", kBacklog, 10s);
-  add_timers("q", 1, 11s);
+  for (int i = 0; i < kBacklog; ++i) add_timers(fmt::format("a/q{}", i), 1, 10s);
+  add_timers("q", 9, 11s);
   backend_.advance(1s);
   create_namespace("a", 1);
-  EXPECT_EQ(entries_until_gone(20s, timer_of("q", 0)), 1U);
+  EXPECT_EQ(entries_until_gone(20s, timer_of("q", 8)), 1U);
 }
 
 TEST_F(TimerTurnsTest, NamespacesTakeTurnsAtLosingTheRecordsOfDeletedTasks) {

@@ -1,6 +1,7 @@
 #include "coordination/work/worker_failures.h"
 
 #include <algorithm>
+#include <iterator>
 #include <vector>
 
 namespace conclave::coordination {
@@ -14,6 +15,8 @@ constexpr Duration kSparingTimeMax = std::chrono::days(1);
 // This outlasts a supervisor's longest back-off.
 constexpr Duration kInheritanceTimeMax = std::chrono::minutes(30);
 constexpr size_t kFailingNamesMax = 4096;
+// A whole fleet may share one name, and then its sessions are not each other's successors.
+constexpr size_t kSuccessorsMax = 16;
 
 }  // namespace
 
@@ -37,6 +40,7 @@ void WorkerFailures::set_worker(Instant now, Who who, bool is_active) {
     remove_worker(now, who.lease);
   Streak streak = streak_of(who);
   const auto [found, is_new] = workers_.try_emplace(who.lease, Worker{.name = who.name});
+  if (is_new) unproven_.emplace(who.name, who.lease);
   if (is_new && now > streak.last_at + kInheritanceTimeMax) {
     streak = {};
     by_name_.erase(who.name);
@@ -56,6 +60,7 @@ void WorkerFailures::remove_worker(Instant now, LeaseId lease) {
     named->second.probed_at = std::max(named->second.probed_at, worker.streak.probed_at);
   set_worker(now, {lease, worker.name}, false);
   update(lease, worker, false, {});
+  unproven_.erase({worker.name, lease});
   workers_.erase(found);
 }
 
@@ -72,9 +77,10 @@ void WorkerFailures::on_crash(Instant now, Who who, const std::string& work) {
   streak.crashed = who.lease;
   remember(who.name, streak);
   // The successor has usually registered before this session expired.
-  for (auto& [lease, worker] : workers_) {
-    if (worker.name == who.name && !worker.has_succeeded && worker.streak.count < streak.count)
-      update(lease, worker, worker.is_active, streak);
+  auto at = unproven_.lower_bound({who.name, LeaseId()});
+  for (size_t left = kSuccessorsMax; left > 0 && at != unproven_.end() && at->first == who.name; --left, ++at) {
+    Worker& worker = workers_.at(at->second);
+    if (worker.streak.count < streak.count) update(at->second, worker, worker.is_active, streak);
   }
 }
 
@@ -84,7 +90,7 @@ void WorkerFailures::on_success(Instant at, Who who) {
   by_name_.erase(who.name);
   const auto found = workers_.find(who.lease);
   if (found == workers_.end()) return;
-  found->second.has_succeeded = true;
+  unproven_.erase({found->second.name, who.lease});
   if (found->second.streak.count > 0) update(who.lease, found->second, found->second.is_active, {});
 }
 
@@ -116,9 +122,12 @@ void WorkerFailures::set_recorded_streak(Instant now, LeaseId lease, const Failu
 void WorkerFailures::update(LeaseId lease, Worker& worker, bool is_active, const Streak& streak) {
   const bool was_failing = failing_.contains(lease);
   const bool is_failing = streak.count >= kFailuresToSetAside;
-  has_changed_ |= was_failing != is_failing || (worker.is_active != is_active && !failing_.empty());
+  if (was_failing != is_failing) changed_.insert(lease);
+  const size_t sound_before = sound_names_.size();
   if (is_active && !is_failing) ++sound_names_[worker.name];
   if (worker.is_active && !was_failing && --sound_names_.at(worker.name) == 0) sound_names_.erase(worker.name);
+  if (sound_names_.size() != sound_before && std::min(sound_names_.size(), sound_before) < 2)
+    changed_.insert(failing_.begin(), failing_.end());
   if (is_failing) {
     failing_.insert(lease);
   } else {
@@ -143,7 +152,7 @@ void WorkerFailures::remember(const std::string& name, const Streak& streak) {
 void WorkerFailures::note_sound_worker(Instant at) {
   const auto is_news_about = [this](LeaseId lease) { return workers_.at(lease).streak.first_at >= sound_at_; };
   // Beside two sound names, every failing worker is set aside already.
-  has_changed_ |= sound_names_.size() < 2 && std::ranges::any_of(failing_, is_news_about);
+  if (sound_names_.size() < 2) std::ranges::copy_if(failing_, std::inserter(changed_, changed_.end()), is_news_about);
   sound_at_ = std::max(sound_at_, at);
 }
 

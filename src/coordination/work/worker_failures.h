@@ -61,8 +61,8 @@ class WorkerFailures {
   [[nodiscard]] const std::set<LeaseId>& failing() const { return failing_; }
   [[nodiscard]] StreaksBySession failing_streaks() const;
   [[nodiscard]] WorkerTroubles workers_set_aside() const;
-  // Returns true once after failing() or is_set_aside() may have changed.
-  [[nodiscard]] bool take_change() { return std::exchange(has_changed_, false); }
+  // Returns, once, the sessions for which failing() or is_set_aside() may have changed.
+  [[nodiscard]] std::set<LeaseId> take_changes() { return std::exchange(changed_, {}); }
 
  private:
   struct Streak : FailureStreak {
@@ -77,7 +77,6 @@ class WorkerFailures {
     std::string name;
     Streak streak;
     bool is_active = false;
-    bool has_succeeded = false;
   };
 
   [[nodiscard]] const Streak& streak_of(Who who) const;
@@ -89,10 +88,11 @@ class WorkerFailures {
   std::map<LeaseId, Worker> workers_;
   std::map<std::string, Streak, std::less<>> by_name_;
   std::set<LeaseId> failing_;
+  std::set<std::pair<std::string, LeaseId>> unproven_;      // the sessions without a success, by name
   std::map<std::string, size_t, std::less<>> sound_names_;  // counts the active sessions that are not failing
   Instant sound_at_ = Instant::min();                       // when a worker last succeeded, or left without failures
   Instant succeeded_at_ = Instant::min();
-  bool has_changed_ = false;
+  std::set<LeaseId> changed_;
 };
 
 }  // namespace conclave::coordination
