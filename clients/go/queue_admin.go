@@ -169,15 +169,43 @@ func (c *Client) RetryTask(ctx context.Context, queue, task string) (Retried, er
 	return c.retryTasks(ctx, queue, task)
 }
 
-// RetryAllTasks is [Client.RetryTask] for all failed and dead tasks.
+// RetryAllTasks is [Client.RetryTask] for all failed and dead tasks. It ends like [Client.PurgeQueue].
 func (c *Client) RetryAllTasks(ctx context.Context, queue string) (Retried, error) {
 	return c.retryTasks(ctx, queue, "")
 }
 
 func (c *Client) retryTasks(ctx context.Context, queue, task string) (Retried, error) {
-	var answer struct{ Tasks, Skipped wire.Int }
-	err := c.ask(ctx, "queue/retry", writing, wire.Fields{"queue": queue, "task": task}, &answer)
-	return Retried{int(answer.Tasks), int(answer.Skipped)}, err
+	sum, err := c.runPass(ctx, "queue/retry", wire.Fields{"queue": queue, "task": task})
+	return Retried{int(sum.Tasks), int(sum.Skipped)}, err
+}
+
+type passAnswer struct {
+	Tasks, Skipped, Running wire.Int
+	Cursor                  string
+}
+
+// runPass sends the parts of a purge or a retry, and adds up their counts.
+func (c *Client) runPass(ctx context.Context, method string, request wire.Fields) (sum passAnswer, err error) {
+	request["in_parts"] = true
+	for next := method; ; next = method + "_more" {
+		var part passAnswer
+		if err = c.ask(ctx, next, writing, request, &part); err != nil {
+			break
+		}
+		sum = passAnswer{sum.Tasks + part.Tasks, sum.Skipped + part.Skipped, sum.Running + part.Running, part.Cursor}
+		if request["cursor"] = part.Cursor; part.Cursor == "" {
+			return sum, nil
+		}
+	}
+	failure := asError(err)
+	if failure == nil || sum.Cursor == "" {
+		return sum, err
+	}
+	halfDone := newError(failure.Kind, failure.Reason, "%s; at least %d of the tasks are done", failure.Message, sum.Tasks)
+	if halfDone.cause = failure.cause; failure.Is(ErrNotApplied) {
+		halfDone.Kind, halfDone.Reason = ErrUnknown, "UNKNOWN_OUTCOME"
+	}
+	return sum, halfDone
 }
 
 // CancelTask deletes a task, or else its dead letter, and returns the state that it was in. A worker that runs it loses it.
@@ -189,11 +217,11 @@ func (c *Client) CancelTask(ctx context.Context, queue, task string) (TaskState,
 	return cmp.Or(answer.State, TaskWaiting), nil
 }
 
-// PurgeQueue deletes the tasks that are not running.
+// PurgeQueue deletes the tasks that are not running. It goes on for as long as ctx allows and the cluster answers.
+// With an error, it returns the counts that are certain.
 func (c *Client) PurgeQueue(ctx context.Context, queue string) (Purged, error) {
-	var answer struct{ Tasks, Running wire.Int }
-	err := c.ask(ctx, "queue/purge", writing, wire.Fields{"queue": queue}, &answer)
-	return Purged{int(answer.Tasks), int(answer.Running)}, err
+	sum, err := c.runPass(ctx, "queue/purge", wire.Fields{"queue": queue})
+	return Purged{int(sum.Tasks), int(sum.Running)}, err
 }
 
 // DeleteQueue deletes a queue that has no workers. The tasks' keys stay.

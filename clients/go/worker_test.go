@@ -254,7 +254,11 @@ func TestAdministrationOfQueues(t *testing.T) {
 	equal(t, must(client.Enqueue(ctx, queue, conclave.NewTask{Name: "a"}, conclave.UniqueFor(time.Hour))).Result, conclave.AlreadyThere)
 	equal(t, strings.Contains(fmt.Sprint(collect(client.Queues(ctx))), queue), true)
 	equal(t, must(client.CancelTask(ctx, queue, "a")), conclave.TaskLater)
-	equal(t, must(client.PurgeQueue(ctx, queue)), conclave.Purged{Tasks: 1})
+	for range 3 {
+		must(client.EnqueueMany(ctx, queue+".dead", make([]conclave.NewTask, 100)))
+	}
+	equal(t, must(client.RetryAllTasks(ctx, queue)), conclave.Retried{Tasks: 300})
+	equal(t, must(client.PurgeQueue(ctx, queue)), conclave.Purged{Tasks: 301})
 	fails(t, errorOf(client.DescribeTask(ctx, queue, "none")), "NO_TASK", conclave.ErrRejected)
 	equal(t, client.DeleteQueue(ctx, queue), nil)
 }

@@ -100,15 +100,20 @@ export function ask(question) {
 		event.preventDefault();
 		if (isRunning) return;
 		isRunning = true;
-		progress = mark('note', 'Waiting for the cluster…');
-		show();
+		let done = '';
+		const report = (text = '') => {
+			done = text;
+			progress = mark('note', `Waiting for the cluster…${done}`);
+			show();
+		};
+		report();
 		try {
-			const outcome = await question.run(fieldsOf(form), cancellation.signal);
+			const outcome = await question.run(fieldsOf(form), cancellation.signal, report);
 			dialog.close();
 			announce(mark('good', outcome));
 		} catch (error) {
-			if (cancellation.signal.aborted) announce(mark('note', 'Cancelled. The action may already have taken effect.'));
-			progress = failureOf(error);
+			if (cancellation.signal.aborted) announce(mark('note', `Cancelled. The action may already have taken effect.${done}`));
+			progress = [failureOf(error), done];
 			show();
 		}
 		isRunning = false;

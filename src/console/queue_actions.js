@@ -12,6 +12,19 @@ export function setPaused(name, paused) {
 	});
 }
 
+/** @param {'purge' | 'retry'} verb @param {object} request @param {AbortSignal} signal @param {(text: string) => void} report */
+async function runPass(verb, request, signal, report) {
+	let tasks = 0, skipped = 0, cursor = '';
+	do {
+		const part = await call(`/v1/queue/${verb}${cursor ? '_more' : ''}`, { ...request, in_parts: true, cursor }, signal);
+		tasks += toNumber(part.tasks);
+		skipped += toNumber(part.skipped);
+		cursor = part.cursor ?? '';
+		report(` At least ${count(tasks)} of the tasks are done.`);
+	} while (cursor);
+	return { tasks, skipped };
+}
+
 /** @param {Queue} queue @param {string} [task] Without one, all dead and failed tasks are retried. */
 export function retry({ name, dead, later }, task) {
 	const touched = task ? h('strong', '1 task') : [
@@ -22,8 +35,8 @@ export function retry({ name, dead, later }, task) {
 		content: h('p', 'This retries ', touched, '. A retried task is ready at once, and its failures count from zero again.'),
 		verb: 'Retry',
 		command: () => command(task ? 'queue retry' : 'queue retry --all', name, task),
-		async run(_, signal) {
-			const { tasks, skipped } = await call('/v1/queue/retry', { queue: name, task }, signal);
+		async run(_, signal, report) {
+			const { tasks, skipped } = await runPass('retry', { queue: name, task }, signal, report);
 			return `Retrying ${plural(tasks, 'task')} of ${name}.${skipped ? ` Skipped ${count(skipped)} in use.` : ''}`;
 		},
 	});
@@ -64,8 +77,8 @@ export function purge({ name, waiting, later, dead }, areDead) {
 		mustType: name,
 		verb: 'Purge',
 		command: () => command(areDead ? 'queue purge --dead' : 'queue purge', name),
-		async run(_, signal) {
-			const { tasks } = await call('/v1/queue/purge', { queue: areDead ? `${name}.dead` : name }, signal);
+		async run(_, signal, report) {
+			const { tasks } = await runPass('purge', { queue: areDead ? `${name}.dead` : name }, signal, report);
 			return `Deleted ${plural(tasks, noun)} from ${name}.`;
 		},
 	});

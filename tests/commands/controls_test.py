@@ -7,21 +7,25 @@ import collections
 import contextlib
 import json
 import random
+import re
 import signal
 import subprocess
 import threading
 import time
 
+from call_relay import Relay
+
 from harness import shell, suite
+from harness.calls import call, encoded
 from harness.child import TIED
-from harness.codes import FALSE, LOCAL_IO, LOST, NOT_ACQUIRED, OK, UNAVAILABLE, USAGE
+from harness.codes import FALSE, LOCAL_IO, LOST, NOT_ACQUIRED, OK, UNAVAILABLE, UNKNOWN, USAGE
 from harness.shell import CONCLAVE, wait_until
 
 
 class OnOneServer(shell.Shell):
     def setUp(self):
         super().setUp()
-        self.start_cluster()
+        self.cluster = self.start_cluster()
         self.conclave("queue", "create", "q")
 
 
@@ -127,6 +131,26 @@ class Queues(OnOneServer):
                 self.wait_for_state(task, "RUNNING")
                 self.conclave("queue", *flags, ticket)
             self.conclave("queue", "retry", "q", "--all", code=None)
+
+    def test_a_pass_that_is_cut_short_says_how_far_it_came(self):
+        server = self.cluster.servers[0]
+        for first in range(0, 5000, 100):
+            call(server, "/v3/kv/txn", success=[{"request_put": {"key": encoded(f"q.dead/{first + n}")}} for n in range(100)])
+        relay = Relay()
+        self.addCleanup(relay.close)
+        for verb, flags, code in ("retry", ["--all"], -signal.SIGTERM), ("purge", ["--timeout", "3s"], UNKNOWN):
+            relay.allow(10)
+            with subprocess.Popen([CONCLAVE, "queue", verb, "q", *flags, "--endpoints", relay.to(server.endpoint)],
+                                  stderr=subprocess.PIPE, text=True) as command:
+                if code < 0:
+                    wait_until("a part is held up", relay.is_holding)
+                    command.terminate()
+                done = int(re.search(r"at least (\d+) of the tasks are done", command.stderr.read())[1])
+            self.assertEqual(command.returncode, code)
+            rest = self.conclave("queue", verb, "q", *(["--all"] if verb == "retry" else []))
+            self.assertGreater(done, 0)
+            self.assertLessEqual(done + int(re.sub(r"\D", "", rest)), 5000)
+            self.assertEqual(call(server, "/v1/queue/describe", name="q").get("waiting"), "5000" if verb == "retry" else None)
 
     def test_cancel_stops_a_running_task(self):
         self.put("a")

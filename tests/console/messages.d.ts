@@ -162,11 +162,13 @@ interface Answers {
   '/v1/queue/list': QueueList;
   '/v1/queue/describe': Queue;
   '/v1/queue/tasks': TaskList;
-  '/v1/queue/retry': { tasks?: string; skipped?: string };
+  '/v1/queue/retry': { tasks?: string; skipped?: string; cursor?: string };
+  '/v1/queue/retry_more': Answers['/v1/queue/retry'];
   '/v1/queue/task': Task;
   '/v1/queue/update': object;
   '/v1/queue/cancel': object;
-  '/v1/queue/purge': { tasks?: string };
+  '/v1/queue/purge': { tasks?: string; skipped?: never; cursor?: string };
+  '/v1/queue/purge_more': Answers['/v1/queue/purge'];
   '/v1/schedule/list': ScheduleList;
   '/v1/schedule/describe': Schedule;
   '/v1/schedule/update': object;

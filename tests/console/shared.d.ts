@@ -88,7 +88,7 @@ interface Question {
   /** Returns the command that does the same. */
   command: (fields: Fields) => string;
   /** Acts, and returns what happened. */
-  run: (fields: Fields, signal: AbortSignal) => Promise<string>;
+  run: (fields: Fields, signal: AbortSignal, report: (done: string) => void) => Promise<string>;
 }
 
 /** Something that ends with a session, and the page and entry that show it. It stands for `amount` of its kind. */

@@ -46,6 +46,13 @@ def test_tasks_are_listed_shown_cancelled_and_purged(client):
     assert client.purge_queue("q") == conclave.Purged(2, 0) and len(client.queue_tasks("q/eu")) == 1
 
 
+def test_a_retry_and_a_purge_add_up_their_parts(client):
+    for _ in range(3):
+        client.enqueue_many("q.dead", [""] * 100)
+    assert client.retry_tasks("q") == conclave.Retried(300, 0)
+    assert client.purge_queue("q") == conclave.Purged(300, 0)
+
+
 def test_a_batch_runs_in_its_order_within_a_key(site, client):
     client.create_queue("q", running_per_key_max=1)
     client.enqueue_many("q", (NewTask(str(number), prefix="acme:") for number in range(128)))

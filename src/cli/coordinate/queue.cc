@@ -162,7 +162,8 @@ Command add_queue_verb(const Command& queue, const char* name, const char* text,
   verb.add_string("QUEUE", "TEXT", arguments->queue,
                   "the queue; its tasks are the keys without a lease directly under this name");
   if (needs_queue) verb.require("QUEUE");
-  verb.on_run([arguments, run = std::move(run)]() -> Outcome<> {
+  verb.on_run([verb, arguments, run = std::move(run)]() -> Outcome<> {
+    arguments->has_timeout = verb.is_given("--timeout");
     arguments->queue = strip_trailing_slashes(arguments->queue);
     if (!is_utf8(arguments->queue) || !is_utf8(arguments->task)) return failed(kUsage, "names must be valid UTF-8");
     ASSIGN_OR_RETURN(client::Client client, open_client(arguments->common, arguments->common.timeout));

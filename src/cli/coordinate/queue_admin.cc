@@ -8,6 +8,7 @@
 #include <fmt/ranges.h>
 
 #include "base/key_layout.h"
+#include "cli/coordinate/pass_progress.h"
 #include "cli/coordinate/queue_verbs.h"
 #include "conclave/reasons.h"
 #include "text/durations.h"
@@ -131,9 +132,16 @@ Outcome<> run_resume(const Arguments& arguments, client::Client& client) {
 
 // ---- retry, cancel, purge, delete ----
 
+// The default timeout limits each request, and one that the user gave limits the whole pass.
+client::PassOptions pass_options(const Arguments& arguments) {
+  return {.timeout = milliseconds_of(arguments.has_timeout ? arguments.common.timeout : Duration()),
+          .on_progress = [progress = std::make_shared<PassProgress>()](int64_t tasks) { progress->set(tasks); }};
+}
+
 Outcome<> run_retry(const Arguments& arguments, client::Client& client) {
   if (arguments.task.empty() != arguments.all) return failed(kUsage, "name a task, or pass --all");
-  ASSIGN_OR_RETURN(const auto retried, outcome_of(client.retry_queue(arguments.queue, arguments.task)));
+  ASSIGN_OR_RETURN(const auto retried,
+                   outcome_of(client.retry_queue(arguments.queue, arguments.task, pass_options(arguments))));
   fmt::print("retrying {}\n", format_count(retried.tasks, "task"));
   if (retried.skipped > 0) {
     fmt::print("skipped {}: held by a worker of '{}.dead', or the queue has a task of the same name\n",
@@ -163,9 +171,9 @@ Outcome<> run_purge(const Arguments& arguments, client::Client& client) {
       return {};
     }
   }
-  ASSIGN_OR_RETURN(
-      const auto purged,
-      outcome_of(client.purge_queue(arguments.dead ? arguments.queue + std::string(kDeadSide) : arguments.queue)));
+  ASSIGN_OR_RETURN(const auto purged, outcome_of(client.purge_queue(
+                                          arguments.dead ? arguments.queue + std::string(kDeadSide) : arguments.queue,
+                                          pass_options(arguments))));
   fmt::print("deleted {}{}\n", format_count(purged.tasks, arguments.dead ? "dead task" : "task"),
              purged.running == 0 ? "" : "; kept " + format_count(purged.running, "running task"));
   return {};

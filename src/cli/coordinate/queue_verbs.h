@@ -19,6 +19,7 @@ struct QueueArguments {
   ConnectionFlags common;
   std::string queue;
   std::string task;
+  bool has_timeout = false;  // the user gave --timeout
 };
 
 // Adds a subcommand that has the connection flags and the argument QUEUE, and that calls `run` with a client.

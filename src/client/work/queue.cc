@@ -79,6 +79,39 @@ QueueDescription description_of(const v1::QueueDescription& queue) {
   return out;
 }
 
+// Sends the parts of a purge or a retry, and adds up their tasks and their `other` count.
+template <class Counts, class Request, class Response>
+std::expected<Counts, Error> run_pass(Io& io, rpc::Method<Request, Response> first, rpc::Method<Request, Response> more,
+                                      Request request, int64_t (Response::*other)() const, const PassOptions& options) {
+  const auto began = BootClock::now();
+  int64_t tasks = 0;
+  int64_t others = 0;
+  request.set_in_parts(true);
+  while (true) {
+    const bool is_first = request.cursor().empty();
+    auto timeout = std::chrono::ceil<std::chrono::milliseconds>(io.request_timeout());
+    if (options.timeout.count() > 0)
+      timeout =
+          std::min(timeout, options.timeout - std::chrono::floor<std::chrono::milliseconds>(BootClock::now() - began));
+    const auto part =
+        call_unary(io, is_first ? first : more, request, UnaryCaller::RetryPolicy::kNonIdempotent, timeout);
+    if (!part) {
+      Error error = part.error();
+      if (error.reason == net::reason_of_code(net::grpc_code::kUnimplemented)) error = older_server_error();
+      if (is_first) return std::unexpected(error);
+      if (error.kind == ErrorKind::kNotApplied)
+        error = {ErrorKind::kOutcomeUnknown, reason::kUnknownOutcome, error.message};
+      error.message += fmt::format("; at least {} of the tasks are done", tasks);
+      return std::unexpected(error);
+    }
+    tasks += part->tasks();
+    others += std::invoke(other, *part);
+    if (part->cursor().empty()) return Counts{tasks, others};
+    request.set_cursor(part->cursor());
+    if (options.on_progress) options.on_progress(tasks);
+  }
+}
+
 }  // namespace
 
 std::expected<bool, Error> Client::create_queue(const std::string& queue, const QueueSettings& settings) {
@@ -143,12 +176,16 @@ std::expected<int64_t, Error> Client::retry_tasks(const std::string& queue, cons
 }
 
 std::expected<Retried, Error> Client::retry_queue(const std::string& queue, const std::string& task) {
+  return retry_queue(queue, task, {});
+}
+
+std::expected<Retried, Error> Client::retry_queue(const std::string& queue, const std::string& task,
+                                                  const PassOptions& options) {
   v1::RetryTasks request;
   request.set_queue(queue);
   request.set_task(task);
-  const auto done = call_unary(*io_, rpc::queues::kRetry, request, UnaryCaller::RetryPolicy::kNonIdempotent);
-  if (!done) return std::unexpected(done.error());
-  return Retried{.tasks = done->tasks(), .skipped = done->skipped()};
+  return run_pass<Retried>(*io_, rpc::queues::kRetry, rpc::queues::kRetryMore, request, &v1::TasksRetried::skipped,
+                           options);
 }
 
 std::expected<TaskDescription, Error> Client::describe_task(const std::string& queue, const std::string& task) {
@@ -170,11 +207,14 @@ std::expected<std::string, Error> Client::cancel_task(const std::string& queue, 
 }
 
 std::expected<Purged, Error> Client::purge_queue(const std::string& queue) {
+  return purge_queue(queue, {});
+}
+
+std::expected<Purged, Error> Client::purge_queue(const std::string& queue, const PassOptions& options) {
   v1::PurgeQueue request;
   request.set_queue(queue);
-  const auto purged = call_newer(*io_, rpc::queues::kPurge, request, UnaryCaller::RetryPolicy::kNonIdempotent);
-  if (!purged) return std::unexpected(purged.error());
-  return Purged{.tasks = purged->tasks(), .running = purged->running()};
+  return run_pass<Purged>(*io_, rpc::queues::kPurge, rpc::queues::kPurgeMore, request, &v1::QueuePurged::running,
+                          options);
 }
 
 std::expected<void, Error> Client::delete_queue(const std::string& queue) {

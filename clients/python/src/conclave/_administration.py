@@ -9,7 +9,7 @@ from typing import Any, Literal, TypedDict, Unpack, cast
 
 from . import _limits
 from ._engine import Engine, once_supported
-from ._errors import NotApplied, Rejected, Unknown
+from ._errors import Error, NotApplied, Rejected, Unknown
 from ._history import History
 from ._keys import Transaction
 from ._wire import Message, bytes_field, checked_count, checked_milliseconds, checked_name, int_field, seconds_field
@@ -387,10 +387,25 @@ async def describe_task(engine: Engine, queue: str, task: str) -> TaskDescriptio
     return _task_of(await _call(engine, "queue/task", {"queue": checked_name(queue), "task": checked_name(task)}), has_value=True)
 
 
+async def _run_pass(engine: Engine, path: str, request: Message, other: str) -> tuple[int, int]:
+    """Sends the parts of a purge or a retry, and adds up their tasks and their other count."""
+    tasks, others, cursor = 0, 0, ""
+    while True:
+        try:
+            part = await _call(engine, f"{path}_more" if cursor else path, {**request, "in_parts": True, "cursor": cursor}, is_read=False)
+        except Error as error:
+            if not cursor:
+                raise
+            message = f"{error.message}; at least {tasks} of the tasks are done"
+            raise (Rejected(error.reason, message) if isinstance(error, Rejected) else Unknown("UNKNOWN_OUTCOME", message)) from error
+        tasks, others, cursor = tasks + int_field(part, "tasks"), others + int_field(part, other), part.get("cursor", "")
+        if not cursor:
+            return tasks, others
+
+
 async def retry_tasks(engine: Engine, queue: str, task: str | None = None) -> Retried:
     """Makes a failed or dead task due at once, or all of them, and resets the attempts."""
-    retried = await _call(engine, "queue/retry", {"queue": checked_name(queue), "task": _name_or_all(task)}, is_read=False)
-    return Retried(int_field(retried, "tasks"), int_field(retried, "skipped"))
+    return Retried(*await _run_pass(engine, "queue/retry", {"queue": checked_name(queue), "task": _name_or_all(task)}, "skipped"))
 
 
 async def cancel_task(engine: Engine, queue: str, task: str) -> TaskState:
@@ -402,8 +417,7 @@ async def cancel_task(engine: Engine, queue: str, task: str) -> TaskState:
 
 async def purge_queue(engine: Engine, queue: str) -> Purged:
     """Deletes the tasks that are not running. Dead tasks are in the queue QUEUE.dead."""
-    purged = await _call(engine, "queue/purge", {"queue": checked_name(queue)}, is_read=False)
-    return Purged(int_field(purged, "tasks"), int_field(purged, "running"))
+    return Purged(*await _run_pass(engine, "queue/purge", {"queue": checked_name(queue)}, "running"))
 
 
 async def delete_queue(engine: Engine, queue: str) -> None:

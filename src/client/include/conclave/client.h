@@ -179,12 +179,15 @@ class [[nodiscard]] Client {
   [[nodiscard]] std::expected<int64_t, Error> retry_tasks(const std::string& queue, const std::string& task = {});
   // Like retry_tasks(), but also tells how many dead tasks could not be moved back.
   [[nodiscard]] std::expected<Retried, Error> retry_queue(const std::string& queue, const std::string& task = {});
+  [[nodiscard]] std::expected<Retried, Error> retry_queue(const std::string& queue, const std::string& task,
+                                                          const PassOptions& options);
   // Describes a task in any state, with its value. Fails with kRejected (NO_TASK).
   [[nodiscard]] std::expected<TaskDescription, Error> describe_task(const std::string& queue, const std::string& task);
   // Deletes a task, or else its dead letter, and returns the state that it was in. A consumer that runs it loses it.
   [[nodiscard]] std::expected<std::string, Error> cancel_task(const std::string& queue, const std::string& task);
   // Deletes the tasks that are not running. Dead tasks are in the queue QUEUE.dead.
   [[nodiscard]] std::expected<Purged, Error> purge_queue(const std::string& queue);
+  [[nodiscard]] std::expected<Purged, Error> purge_queue(const std::string& queue, const PassOptions& options);
   // Deletes a queue that has no consumers. The tasks' keys are not deleted.
   [[nodiscard]] std::expected<void, Error> delete_queue(const std::string& queue);
 

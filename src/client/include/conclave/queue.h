@@ -205,5 +205,12 @@ struct Purged {
   int64_t tasks = 0;
   int64_t running = 0;  // the tasks that stayed
 };
+// A purge or a retry is one pass over the queue, in many requests that each have the client's `request_timeout`. If it
+// fails half-way, the error's message says at least how many tasks are done.
+struct PassOptions {
+  std::chrono::milliseconds timeout{0};  // for the whole pass; zero means no limit
+  // Runs on the calling thread between two requests, with the number of tasks so far.
+  std::function<void(int64_t tasks)> on_progress{};
+};
 
 }  // namespace conclave::client

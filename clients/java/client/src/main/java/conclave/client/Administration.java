@@ -7,6 +7,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.function.BiFunction;
 
 /** What the operators' calls for pools and for queues have in common. */
 record Administration(Engine engine) {
@@ -27,6 +28,28 @@ record Administration(Engine engine) {
   private Message call(String path, Message request, Effect effect) {
     engine.checkOpen();
     return Engine.onceSupported(() -> engine.call("/v1/" + path, request, effect));
+  }
+
+  /** Sends the parts of a purge or a retry, and adds up their tasks and their other count. */
+  <T> T runPass(String path, Message request, String other, BiFunction<Long, Long, T> result) {
+    long tasks = 0;
+    long others = 0;
+    Message part = callOnce(path, request.with(Message.of("in_parts", true)));
+    while (true) {
+      tasks += part.number("tasks");
+      others += part.number(other);
+      String cursor = part.text("cursor", "");
+      if (cursor.isEmpty()) {
+        return result.apply(tasks, others);
+      }
+      try {
+        part = callOnce(path + "_more", request.with(Message.of("in_parts", true, "cursor", cursor)));
+      } catch (ConclaveException failure) {
+        String detail = failure.detail() + "; at least " + tasks + " of the tasks are done";
+        throw failure instanceof RejectedException ? new RejectedException(failure.reason(), detail)
+            : new UnknownOutcomeException("UNKNOWN_OUTCOME", detail);
+      }
+    }
   }
 
   List<Message> list(String path, Message request, String field, String nameField, int limit) {

@@ -155,8 +155,7 @@ public final class Queues {
   }
 
   private Retried retried(Message request) {
-    Message answer = calls.callOnce("queue/retry", request);
-    return new Retried(answer.number("tasks"), answer.number("skipped"));
+    return calls.runPass("queue/retry", request, "skipped", Retried::new);
   }
 
   /** Deletes a task, or else its dead letter, and returns the state that it was in. A worker that runs it loses it. */
@@ -166,8 +165,7 @@ public final class Queues {
 
   /** Deletes the tasks that are not running. */
   public Purged purge(String queue) {
-    Message answer = calls.callOnce("queue/purge", Message.of("queue", Checks.name(queue)));
-    return new Purged(answer.number("tasks"), answer.number("running"));
+    return calls.runPass("queue/purge", Message.of("queue", Checks.name(queue)), "running", Purged::new);
   }
 
   /** Deletes a queue that has no workers. The tasks' keys stay. */
