@@ -33,6 +33,8 @@ VALUES = [*ODD, b"\x003", b"\x000", b"\0" + b"9" * 30]
 LONGEST = (3 << 19) - 32
 # After one of these, most other calls might only be refused. Auth/Init must be the very last.
 SPOILERS = ["Moves/", "Namespaces/", "Cluster/", "Maintenance/", "Auth/Init"]
+# These need access control or a move. Every other unary read must be answered, because a refusal shows no key.
+REFUSED_READS = {"etcdserverpb.Auth/Authenticate", "conclave.v1.Moves/ReadCopy"}
 
 
 class Row(typing.NamedTuple):
@@ -85,6 +87,9 @@ class OddKeys(unittest.TestCase):
         for session in SESSIONS:
             self.call("v1.Sessions/Open", session=session, secret=SECRET, ttl_ms=600_000, description='\0"\n')
         self.call("KV/Put", key=b"blocked/\xff", lease=LEASES[0])
+        self.client.add_user("team")
+        self.call("Auth/UserGrantRole", user="team", role="team")
+        self.call("Auth/RoleGrantPermission", name="team", perm={"key": b"team/\0\xf6", "range_end": b"team/\xff"})
         self.call("v1.Pools/Create", name="pool")
         self.call("v1.Queues/Create", name="queue")
         self.call("v1.Schedules/Create", name="schedule", settings={"expression": "@yearly", "queue": "queue", "value": b"\xff"})
@@ -99,8 +104,8 @@ class OddKeys(unittest.TestCase):
     def put_odd_keys(self):
         leases = LEASES + SESSIONS
         for name, side in itertools.product(NAMES, ["", ".dead", ".once", ".workers"]):
-            endings = {odd: self.random.choice([0, self.random.choice(leases)]) for odd in [*ODD, b"last"]}
-            endings |= {b"\xf6-leased": self.random.choice(leases), b"\xf6-plain": 0}
+            endings = {odd: self.random.choice([0, self.random.choice(leases)]) for odd in ODD}
+            endings |= {b"last": 0, b"\xf6-leased": self.random.choice(leases), b"\xf6-plain": 0}
             for lease in self.random.sample([*LEASES, SESSIONS[1]], 2):
                 endings |= {b"%x" % lease: lease, b"%d" % lease: lease, b"\xf6/%x" % lease: lease}
             puts = [{"key": f"{name}{side}/".encode() + ending, "value": self.random.choice(VALUES), "lease": lease}
@@ -136,11 +141,11 @@ class OddKeys(unittest.TestCase):
             return choose(choose([self.keys, VALUES]))
         return choose([1, 2, 1000, *(LEASES if field.type == field.TYPE_INT64 else [])])
 
-    def fields_for(self, message, name, depth=0):
+    def fields_for(self, message, name, depth=0, odd_share=0.25):
         """The fields that say what a request is about aim at the state. The others are odd, or unset."""
         if message.name == "SessionIdentity":
             return self.identity(self.random.choice(SESSIONS))
-        aims = dict.fromkeys(["name", "names", "group", "pool", "queue", "queues", "role"], name)
+        aims = dict.fromkeys(["name", "names", "group", "pool", "queue", "queues", "role", "user"], name)
         aims |= {"session": self.random.choice(SESSIONS), "ID": self.random.choice(LEASES), "key": self.random.choice(self.keys),
                  "secret": SECRET, "token": self.tokens.get(name, 1), "worker": "w", "member": "w", "task": "last", "item": "last"}
         fields = {}
@@ -154,7 +159,7 @@ class OddKeys(unittest.TestCase):
                     value = value.encode()
                 elif field.type == field.TYPE_UINT64:
                     value = 1
-            elif (field.message_type and depth == 0 and not field.containing_oneof) or self.random.random() < 0.25:
+            elif (field.message_type and depth == 0 and not field.containing_oneof) or self.random.random() < odd_share:
                 value = self.value_for(field, name, depth)
             else:
                 continue
@@ -190,14 +195,14 @@ class OddKeys(unittest.TestCase):
     def transports_of(self, row):
         return [self.grpc_answers, self.json_answers] if row.route else [self.grpc_answers]
 
-    def ask(self, row, name):
+    def ask(self, row, name, **how):
         request_type = rpc.types_of(row.method)[0]
         for transport in self.transports_of(row):
-            request = request_type(**self.fields_for(request_type.DESCRIPTOR, name))
+            request = request_type(**self.fields_for(request_type.DESCRIPTOR, name, **how))
             try:
                 with contextlib.closing(transport(row, request, LIMIT if row.is_read and not row.is_stream else WRITE_SECONDS)) as answers:
                     if next(answers, None) is not None:
-                        self.answered.add(row.method)
+                        self.answered.add((row.method, transport))
                 self.assertTrue(self.server.running())
             except Exception as error:
                 error.add_note(f"--seed {suite.OPTIONS.seed}: {row.method} {str(request)[:500]}\n{self.server.last_words()}")
@@ -208,6 +213,9 @@ class OddKeys(unittest.TestCase):
         for row in rows:
             own = [name for name in NAMES if name in row.method.lower()]
             own += ["team"] if re.search("Namespaces|Moves|Auth", row.method) else []
+            # An odd prefix or cursor would leave a list empty.
+            if row.is_read and not row.is_stream:
+                self.ask(row, (own or NAMES)[0], odd_share=0)
             for name in own + self.random.sample(NAMES, names):
                 self.ask(row, name)
 
@@ -253,7 +261,21 @@ class OddKeys(unittest.TestCase):
         self.ask_all(spoilers, 2)
         self.assertEqual(self.server.stop(LIMIT), 0, self.server.last_words())
         self.server.log.read_text(encoding="utf-8")
-        self.assertGreater(len(self.answered), len(ROWS) / 3, "most requests are only refused, so they test little")
+        reads = {(row.method, each) for row in ROWS.values() if row.is_read and not row.is_stream for each in self.transports_of(row)}
+        self.assertEqual({method for method, _ in reads - self.answered}, REFUSED_READS)
+        self.assertGreater(len({method for method, _ in self.answered}), len(ROWS) / 3, "most requests are only refused, so they test little")
+
+    def test_several_of_the_longest_keys_hide_no_neighbour(self):
+        self.call("Lease/LeaseGrant", ID=1, TTL=3600)
+        for name, filler in itertools.product([b"a", b"b", b"c"], [b"k", b"\xf6"]):
+            self.call("KV/Put", key=(b"web/" + name).ljust(LONGEST, filler), lease=1)
+        self.call("KV/Put", key=b"web/z", lease=1)
+        self.assertEqual(self.call("v1.Locks/Describe", name="web").waiters[-1].key, "web/z")
+        names = [""]
+        while len(names) < 9 and (page := self.call("v1.Groups/View", group="web", after=names[-1]).members):
+            names += [each.name for each in page]
+        self.assertEqual([name[0] for name in names[1:]], list("abcz"))
+        self.assertTrue(self.client.first("v1.Groups/Watch", group="web").more)
 
     def test_an_odd_key_hides_no_member_on_any_page(self):
         self.call("Lease/LeaseGrant", ID=1, TTL=3600)

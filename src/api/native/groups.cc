@@ -30,6 +30,7 @@ using keyspace::GrpcCode;
 
 constexpr uint32_t kViewMembersMax = 10'000;
 constexpr uint32_t kDefaultPageSize = 1000;
+constexpr size_t kUnitsPerKey = 2;  // to find it, and to copy it
 // Limits the changes buffered for a watcher during its initial read. On overflow the read starts again.
 constexpr size_t kBufferedChangeBytesMax = kStreamBytesQueuedMax;
 // If replaying the history would take more than this, the watcher gets the full member list instead.
@@ -69,11 +70,18 @@ class MemberReader {
   }
   // Appends the next members. Returns true when all have been read.
   [[nodiscard]] bool step(uint32_t& units, google::protobuf::RepeatedPtrField<v1::GroupMember>& members) {
-    const uint32_t share = std::min(units, kRangePartUnits);
-    uint32_t left = share;
     std::string part;
-    const bool done = read_->step(left, part);
-    units -= share - left;
+    bool done = false;
+    // A read does not charge for the length of keys, so it gets one key at a time. Otherwise a few long ones could
+    // make a message that no client accepts.
+    const uint32_t share = std::min(units, kRangePartUnits);
+    size_t spent = 0;
+    for (size_t steps = 1; !done && spent < share; ++steps) {
+      uint32_t one = 1;
+      done = read_->step(one, part);
+      spent = steps * kUnitsPerKey + part.size() / (kRangePartBytes / kRangePartUnits);
+    }
+    units -= static_cast<uint32_t>(std::min<size_t>(spent, share));
     int listed_count = members.size();
     append_members(part, prefix_, members);
     for (; listed_count < members.size(); ++listed_count) bytes_ += members[listed_count].ByteSizeLong();

@@ -95,12 +95,9 @@ v1::Leadership leadership_of(const View& view, ByteView name) {
 
 v1::LockClaim lock_claim_of(const View& view, const KeyValue& claim) {
   v1::LockClaim out;
-  if (is_utf8(claim.key)) {
-    out.set_key(std::string(claim.key));
-  } else {
-    out.set_key(to_short_text(claim.key));
-    out.set_raw_key(std::string(claim.key));
-  }
+  // Only data is long enough to be cut. Three such keys in full could exceed what a gRPC client accepts.
+  out.set_key(to_short_text(claim.key));
+  if (claim.key.size() <= kShortTextBytesMax && !is_utf8(claim.key)) out.set_raw_key(std::string(claim.key));
   out.set_token(claim.create.value());
   out.set_lease(claim.lease.value());
   const ClaimRecord record = claim_record_of(view, claim.key);
