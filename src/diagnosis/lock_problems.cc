@@ -87,7 +87,11 @@ std::string advice_on_long_wait(const ContendedLock& lock) {
   if (lock.owner.carries_value() && !lock.owner.is_session())
     return "The holder's key has a value, so it may register a service or lead an election. Give the lock a name of "
            "its own.";
-  return fmt::format("If it is not a standby, and the holder hangs: {}.", break_command(lock));
+  return fmt::format(
+      "If it is not a standby, and the holder hangs: {}.{}", break_command(lock),
+      lock.owner.is_session() || lock.owner.is_delayed()
+          ? ""
+          : " Services that register with empty values look the same, and a break would end a healthy one's lease.");
 }
 
 Problem deadlock_problem(const std::vector<ContendedLock>& locks, const Cycle& cycle) {
@@ -119,14 +123,16 @@ ContendedLock::ContendedLock(const v1::LockDescription& lock) : name(lock.name()
   for (const v1::LockClaim& holder : lock.holders()) holders.push_back(holder.lease());
   // An older server lists no holders.
   if (holders.empty() && lock.has_owner()) holders.push_back(owner.lease());
+  // Behind a key without a value, such as a lock's claim, a key with one is a candidate that is held up.
+  const auto is_registered = [this](const v1::LockClaim& key) { return key.carries_value() && owner.carries_value(); };
   for (const v1::LockClaim& waiter : lock.waiters()) {
-    if (waiter.carries_value()) continue;
+    if (is_registered(waiter)) continue;
     longest_wait_ms = std::max(longest_wait_ms, waiter.age_ms());
     // Among claims that can share the lock, any one holder that leaves may let the waiter in.
     const bool needs_all_to_leave = waiter.at_once() <= 1 || owner.at_once() <= 1;
     if (needs_all_to_leave && waiter.age_ms() >= kDeadlockWaitMsMin) blocked.push_back(waiter.lease());
   }
-  is_registry = !lock.waiters().empty() && std::ranges::all_of(lock.waiters(), &v1::LockClaim::carries_value);
+  is_registry = !lock.waiters().empty() && std::ranges::all_of(lock.waiters(), is_registered);
 }
 
 Problems lock_problems(const std::vector<ContendedLock>& locks, int64_t long_wait_ms) {

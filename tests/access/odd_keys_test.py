@@ -263,7 +263,7 @@ class OddKeys(unittest.TestCase):
         self.server.log.read_text(encoding="utf-8")
         reads = {(row.method, each) for row in ROWS.values() if row.is_read and not row.is_stream for each in self.transports_of(row)}
         self.assertEqual({method for method, _ in reads - self.answered}, REFUSED_READS)
-        self.assertGreater(len({method for method, _ in self.answered}), len(ROWS) / 3, "most requests are only refused, so they test little")
+        self.assertGreater(len({method for method, _ in self.answered}), len(ROWS) / 3, "most requests are only refused, and test little")
 
     def test_several_of_the_longest_keys_hide_no_neighbour(self):
         self.call("Lease/LeaseGrant", ID=1, TTL=3600)

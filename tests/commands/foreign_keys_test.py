@@ -5,7 +5,7 @@ import time
 
 from harness import suite
 from harness.calls import call, encoded, fetch
-from harness.codes import FALSE, OK
+from harness.codes import FALSE, OK, USAGE
 from harness.shell import Shell, wait_until
 
 
@@ -57,6 +57,24 @@ class ForeignKeys(Shell):
         self.assertEqual(self.advice(), "")
         self.put("api/1c", 28)
         self.assertNotIn("break", wait_until("a real waiter is reported", self.advice))
+
+    def test_a_candidate_behind_the_holder_of_a_lock_is_reported(self):
+        self.put("job/1a", 26)
+        self.put("job/1b", 27, "candidate")
+        advice = wait_until("it is reported", self.advice)
+        self.assertIn("locks break", advice)
+        self.assertIn("register with empty values", advice)
+
+    def test_a_stuck_lock_on_negative_leases_is_reported(self):
+        for lease in -2**63, -26:
+            call(self.server, "/v3/lease/grant", ID=lease, TTL=600)
+            self.put(f"job/{lease:x}", lease)
+        self.assertIn("job", self.conclave("locks"))
+        self.assertIn("locks break", wait_until("it is reported", self.advice))
+
+    def test_a_name_that_is_not_utf8_is_refused(self):
+        for verb in "lock", "elect":
+            self.assertIn("UTF-8", self.refusal(verb, b"k\xf6ln", "--", "true", code=USAGE))
 
     def test_a_moved_claim_is_marked_and_may_be_data(self):
         wait_until("claims are protected", lambda: call(self.server, "/v1/lock/break", name="api", token=1) == {})

@@ -432,6 +432,7 @@ Outcome<> run_claim_command(const ClaimArguments& arguments) {
   if (arguments.name.empty()) {
     return failed(kUsage, fmt::format("the {}'s name is empty", arguments.candidacy ? "election" : "lock"));
   }
+  if (!is_utf8(arguments.name)) return failed(kUsage, "names must be valid UTF-8");
   if (arguments.candidacy && arguments.candidacy->value.size() > kValueBytesMax) {
     return failed(kUsage, "--value must be at most 64 KiB");
   }

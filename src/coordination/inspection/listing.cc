@@ -179,9 +179,12 @@ bool NameScan::step(const View& view, size_t keys_max) {
       return false;
     }
     const ByteView name = name_of(key.key);
-    if (name <= options_.after || !name.starts_with(options_.prefix) || lease_id_in_key(key.key) == 0) return true;
+    if (name <= options_.after || !name.starts_with(options_.prefix)) return true;
+    // The claim of a negative lease has a sign, which lease_id_in_key() does not read.
+    const bool is_claim = is_on_original_lease(key) || has_lost_lease(key);
+    if (!is_claim && lease_id_in_key(key.key) == 0) return true;
     const Record* found = view.system_record(claim_record_key(key.key));
-    if (found == nullptr && !is_on_original_lease(key) && !has_lost_lease(key)) return true;
+    if (found == nullptr && !is_claim) return true;
     ClaimRecord record;
     const bool elects = found != nullptr && decode(found->value, record) && record.kind == ClaimKind::kElection;
     if (elects != (options_.name_kind == NameKind::kElections) || validate_name(name)) return true;
