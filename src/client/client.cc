@@ -123,6 +123,9 @@ std::expected<Session, Error> Client::open_session(const std::shared_ptr<Io>& io
     return std::unexpected(
         Error{ErrorKind::kRejected, reason::kInvalidTtl, "the TTL must be between one second and 30 days"});
   }
+  if (!is_utf8(options.description)) {
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest, "the description must be valid UTF-8"});
+  }
   env::PosixRandom random;
   SessionCoreOptions core{.id = static_cast<int64_t>(random.next() >> 1 | 1),
                           .secret = random_secret(random),

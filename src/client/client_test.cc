@@ -57,6 +57,23 @@ TEST_F(ClientTest, ASessionIsOpenedRenewedAndClosed) {
   EXPECT_TRUE(states.wait_for(State::kClosed));
 }
 
+TEST_F(ClientTest, TextThatIsNotUtf8IsRefusedAndBreaksNoStream) {
+  const std::string odd = "k\xf6ln";
+  const auto refusal = [](const auto& result) { return result ? std::string() : result.error().reason; };
+  Session session = open();
+  EXPECT_EQ(refusal(session.lock(odd)), reason::kInvalidName);
+  EXPECT_EQ(refusal(session.campaign(odd, "")), reason::kInvalidName);
+  EXPECT_EQ(refusal(session.join("web", odd, "")), reason::kInvalidName);
+  EXPECT_EQ(refusal(session.lock("a", {.note = odd})), reason::kInvalidRequest);
+  EXPECT_EQ(refusal(client.open_session({.description = odd})), reason::kInvalidRequest);
+  Recorder<std::string> errors;
+  const Observation observation =
+      session.observe(odd, [](const Leader&) {}, {.on_error = [&](const Error& error) { errors.add(error.reason); }});
+  EXPECT_TRUE(errors.wait_for(reason::kInvalidName));
+  EXPECT_TRUE(session.lock("a"));
+  EXPECT_EQ(cluster.counts().streams, 1U);
+}
+
 TEST_F(ClientTest, KeepAlivesOfManySessionsGoTogether) {
   std::vector<Session> sessions;
   sessions.reserve(50);

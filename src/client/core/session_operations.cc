@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/bytes.h"
 #include "base/mark.h"
 #include "base/reasons.h"
 #include "client/core/limits.h"
@@ -41,6 +42,10 @@ bool ends_claim(const v1::SessionRequest& request) {
 bool gives_back(const v1::SessionRequest& request) {
   return ends_claim(request) || request.has_cancel() || request.has_give_back() || request.has_done() ||
          request.has_failed() || request.has_postpone();
+}
+
+bool are_all_utf8(const auto& names) {
+  return std::ranges::all_of(names, [](const std::string& name) { return is_utf8(name); });
 }
 
 }  // namespace
@@ -89,6 +94,16 @@ OperationId SessionOperations::add(Instant now, Operation operation) {
   }
   if (added.request.ByteSizeLong() > kOperationBytesMax) {
     finish_operation(now, id, Outcome::kRejected, reason::kInvalidRequest, "the request is too large");
+    return id;
+  }
+  // A server cannot parse text that is not UTF-8, and would end the stream of all sessions at each attempt.
+  const v1::Consume& consume = added.request.consume();
+  if (!are_all_utf8(added.names) || !are_all_utf8(consume.queues()) || !is_utf8(consume.worker())) {
+    finish_operation(now, id, Outcome::kRejected, reason::kInvalidName, "names must be valid UTF-8");
+    return id;
+  }
+  if (!is_utf8(added.request.acquire().note())) {
+    finish_operation(now, id, Outcome::kRejected, reason::kInvalidRequest, "the note must be valid UTF-8");
     return id;
   }
   if (added.claims && !are_names_unreserved(added, id)) {

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "base/assert.h"
+#include "base/bytes.h"
 #include "client/core/session_operations.h"
 #include "client/session/held_claims.h"
 #include "conclave/reasons.h"
@@ -256,7 +257,10 @@ void SessionManager::set_listener(int64_t session, EventListener listener) {
 void SessionManager::observe(int64_t session, const std::weak_ptr<Observation::State>& observation) {
   ManagedSession* const managed = find(session);
   const std::shared_ptr<Observation::State> observer = observation.lock();
-  if (managed == nullptr || !observer || !managed->observers.add(observer)) return;
+  if (managed == nullptr || !observer) return;
+  if (!is_utf8(observer->name()))
+    return observer->refuse({ErrorKind::kRejected, reason::kInvalidName, "names must be valid UTF-8"});
+  if (!managed->observers.add(observer)) return;
   managed->core.observe(loop_.now(), observer->name(), observer->wants_candidates());
   process_output(*managed);
 }
