@@ -277,6 +277,40 @@ class OddKeys(unittest.TestCase):
         self.assertEqual([name[0] for name in names[1:]], list("abcz"))
         self.assertTrue(self.client.first("v1.Groups/Watch", group="web").more)
 
+    def test_a_page_does_not_end_with_a_name_that_json_cannot_send_back(self):
+        self.call("Lease/LeaseGrant", ID=1, TTL=3600)
+        for key in b"web/".ljust(LONGEST, b"\1"), b"web/z":
+            self.call("KV/Put", key=key, lease=1)
+        self.assertEqual(self.call("v1.Groups/View", group="web").members[-1].name[:9], "z")
+
+    def test_a_watch_outlasts_a_revision_that_fits_into_no_message(self):
+        for lease in 1, 2:
+            self.call("Lease/LeaseGrant", ID=lease, TTL=3600)
+        for name in b"web/a", b"web/b", b"web/c":
+            self.call("KV/Put", key=name.ljust(LONGEST, b"k"), lease=1)
+        self.call("KV/Put", key=b"web/z", lease=2)
+        row = ROWS["conclave.v1.Groups/Watch"]
+        watches = [self.grpc_answers(row, rpc.types_of(row.method)[0](group="web"), LIMIT) for _ in range(2)]
+        for watch in watches:
+            next(change for change in watch if not change.more)
+        self.call("Lease/LeaseRevoke", ID=1)
+        for change in map(next, watches):
+            self.assertEqual((change.whole, [each.name for each in change.joined]), (True, ["z"]))
+        self.call("Lease/LeaseRevoke", ID=2)
+        self.assertEqual([next(watch).left[0].name for watch in watches], ["z", "z"])
+
+    def test_keys_are_cut_only_so_that_the_longest_list_of_locks_fits(self):
+        self.call("Lease/LeaseGrant", ID=1, TTL=3600)
+        name = "n" * 512
+        keys = [f"{name}/1", f"{name}/".ljust(3072, "k")]
+        for key in *keys, keys[1] + "k":
+            self.call("KV/Put", key=key.encode(), lease=1)
+        lock = self.call("v1.Locks/Describe", name=name)
+        self.assertEqual([each.key for each in (lock.owner, *lock.waiters)], [*keys, keys[1][:1024] + "..."])
+        for ending, first in itertools.product([b"\xf6" * 1000, b"1"], range(0, 1000, 100)):
+            self.call("KV/Txn", success=[{"request_put": {"key": b"%d/%s" % (first + i, ending), "lease": 1}} for i in range(100)])
+        self.assertEqual(len(self.call("v1.Locks/List", count=1000).locks), 1000)
+
     def test_an_odd_key_hides_no_member_on_any_page(self):
         self.call("Lease/LeaseGrant", ID=1, TTL=3600)
         for name in b"a", b"k\\xf6ln", b"kiel", b"k\xf6ln", b"z", b"\xff":

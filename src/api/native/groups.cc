@@ -37,6 +37,11 @@ constexpr size_t kBufferedChangeBytesMax = kStreamBytesQueuedMax;
 constexpr size_t kHistoryBytesMax = size_t{4} << 20;
 // A page ends early at this size, because gRPC clients accept only 4 MiB by default.
 constexpr size_t kPageBytesMax = size_t{1} << 20;
+// The last name of a page is sent back to ask for the next, and a longer one than this may not fit into a JSON request.
+constexpr size_t kCursorBytesMax = size_t{64} << 10;
+// One revision can remove any number of members. If gRPC clients would refuse its message, the watcher gets the full
+// member list instead.
+constexpr size_t kChangeBytesMax = size_t{4} << 20;
 
 std::optional<std::string_view> validate_group_name(const std::string& group) {
   if (group.ends_with('/')) return "a group's name must not end with a slash";
@@ -103,7 +108,6 @@ class ViewGroupCall final : public SlicedCall, public KeyspaceListener {
   using SlicedCall::SlicedCall;
 
   bool build(uint32_t& units) override {
-    const auto is_full = [this] { return view_.members_size() > page_size_ || read_->bytes() >= kPageBytesMax; };
     bool done = false;
     while (units > 0 && !done && !is_full()) done = read_->step(units, *view_.mutable_members());
     if (!done && !is_full()) return false;
@@ -161,6 +165,12 @@ class ViewGroupCall final : public SlicedCall, public KeyspaceListener {
  private:
   using UnaryCall::fail;
   void fail(const v1::Error& error) { finish(status_of(error)); }
+
+  [[nodiscard]] bool is_full() const {
+    // Up to twice the size, there is still room for a member of the greatest length.
+    if (view_.members_size() > page_size_ || read_->bytes() >= 2 * kPageBytesMax) return true;
+    return read_->bytes() >= kPageBytesMax && view_.members().rbegin()->name().size() <= kCursorBytesMax;
+  }
 
   v1::ViewGroup request_;
   int page_size_ = 0;
@@ -227,7 +237,12 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     }
   }
   void on_change(const std::string& message, int64_t number) override {
-    if (stage_ == Stage::kStreamingChanges && has_room()) {
+    const bool is_too_large = message.size() > kChangeBytesMax;
+    if (stage_ == Stage::kStreamingChanges && is_too_large) {
+      leave();
+      last_sent_revision_ = 0;
+      join();
+    } else if (stage_ == Stage::kStreamingChanges && has_room()) {
       send(message, number);
     } else if (stage_ == Stage::kStreamingChanges) {
       REACHED(group_watcher_behind);
@@ -236,7 +251,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     } else if (!has_overflowed_) {
       buffered_bytes_ += message.size();
       buffered_changes_.emplace_back(message, number);
-      if (buffered_bytes_ <= kBufferedChangeBytesMax) return;
+      if (buffered_bytes_ <= kBufferedChangeBytesMax && !is_too_large) return;
       REACHED(group_watcher_outrun);
       has_overflowed_ = true;
       drop_buffered_changes();

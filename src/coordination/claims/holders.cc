@@ -95,8 +95,14 @@ v1::Leadership leadership_of(const View& view, ByteView name) {
 
 v1::LockClaim lock_claim_of(const View& view, const KeyValue& claim) {
   v1::LockClaim out;
-  // Only data is long enough to be cut. Three such keys in full could exceed what a gRPC client accepts.
-  out.set_key(to_short_text(claim.key));
+  // A list of 1,000 locks must fit into the 4 MiB that a gRPC client accepts. Real claims are far shorter than this.
+  constexpr size_t kWholeKeyBytesMax = 3 * kShortTextBytesMax;
+  if (claim.key.size() <= kWholeKeyBytesMax && is_utf8(claim.key)) {
+    out.set_key(std::string(claim.key));
+  } else {
+    // Escapes make a key up to four times as long, so it is the text that is cut.
+    out.set_key(to_short_text(to_text(claim.key.substr(0, kWholeKeyBytesMax))));
+  }
   if (claim.key.size() <= kShortTextBytesMax && !is_utf8(claim.key)) out.set_raw_key(std::string(claim.key));
   out.set_token(claim.create.value());
   out.set_lease(claim.lease.value());
