@@ -18,9 +18,12 @@ endif()
 
 # The assignment of pool items to workers.
 if(TARGET conclave_coordination)
-  conclave_binary(bench_queues SOURCES bench_queues.cc DEPENDS conclave_coordination conclave_allocator)
   conclave_binary(bench_planner SOURCES bench_planner.cc DEPENDS conclave_coordination CLI11::CLI11)
 endif()
+
+# bad_days.py preloads this into its servers.
+add_library(turn_clock MODULE turn_clock.cc)
+set_target_properties(turn_clock PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 
 # Live sessions, at real servers or in memory.
 if(TARGET conclave_net AND TARGET conclave_node)
