@@ -158,10 +158,7 @@ void RegionAdministrator::count_features(const std::string& what, const keyspace
 
 bool RegionAdministrator::is_schedule_stuck(const keyspace::Keyspace& state, Revision revision) const {
   const keyspace::Version* const schedule = schedule_in(state, space_);
-  coordination::ScheduleDefinition definition;
-  if (schedule == nullptr || !decode(schedule->value(), definition)) return false;
-  // One from a cluster without access control waits for an operator to take it over.
-  if (definition.creator.empty() && is_access_controlled(state)) return false;
+  if (schedule == nullptr) return false;
   bool has_fired = false;
   const keyspace::KeyspaceView view(state);
   coordination::StateCheck(view).for_each_key(space_ + "/runs/", [&](ByteView /*task*/, const keyspace::KeyValue& key) {

@@ -96,6 +96,8 @@ class Check {
   }
   // Returns the caller's rights, or null if access control is disabled or the caller is not a known user.
   [[nodiscard]] const Rights* rights() const { return rights_; }
+  // Only for a check that has rights().
+  [[nodiscard]] const keyspace::Tables& tables() const { return *tables_; }
   // Returns the permitted key ranges that satisfied require_write_lease(), or nullopt if no lease was checked.
   [[nodiscard]] const std::optional<keyspace::KeySet>& lease_keys() const { return lease_key_ranges_; }
 

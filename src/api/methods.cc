@@ -199,10 +199,10 @@ std::vector<Method> make_methods() {
       {"/conclave.v1.Sessions/Attach", kSessionsAttachHandler, needs::own_session<v1::AttachRequest>, kCoordination},
       {"/conclave.v1.Sessions/Cancel", kOperationHandler, needs::nothing, kCoordination},
       {"/conclave.v1.Sessions/Describe", inspection<coordination::kDescribeSession>,
-       needs::or_monitor<needs::read_lease<&v1::DescribeSession::session>>, kExempt, kReadOnly},
+       needs::or_monitor<needs::describe_session>, kExempt, kReadOnly},
       {"/conclave.v1.Sessions/List", inspection<coordination::kListSessions>, needs::user, kExempt, kReadOnly},
-      {"/conclave.v1.Sessions/Kill", inspection<coordination::kKillSession>,
-       needs::write_lease<&v1::KillSession::session>, kCoordination, kAudited},
+      {"/conclave.v1.Sessions/Kill", inspection<coordination::kKillSession>, needs::kill_session, kCoordination,
+       kAudited},
 
       {"/conclave.v1.Locks/Acquire", kLocksAcquireHandler, needs::user, kCoordination},
       {"/conclave.v1.Locks/Release", kOperationHandler, needs::nothing, kCoordination},

@@ -106,7 +106,7 @@ export function mayChange(name) {
 	return mayUseAll('write', `${name}/`);
 }
 
-/** Whether the user may end a session and read its keys. Apart from monitors, users see only their own. @param {Session} session */
+/** Whether the user may end a session and read its keys. Apart from monitors, users see only such sessions. @param {Session} session */
 export function mayUseSession({ user = '' }) {
 	return isRoot() || !seesAll() || (Boolean(user) && atob(user) === toBytes(account.user));
 }

@@ -32,8 +32,10 @@ export function tickField(name, label) {
 /** Says what a break without an overlap costs, or why there is none. @param {string} name @param {string} [token] */
 export function planBreak(name, token) {
 	return call('/v1/lock/break', { name, token, dry_run: true }).then(
-		({ also_ends: more }) => ({ isSafe: true, text: `If it does not, its session ends${more ? `, and with it ${more}` : ''}.` }),
-		(error) => ({ isSafe: false, text: `It may go on working beside the next one. ${messageOf(error)}` }));
+		({ also_ends: more, only_asks: onlyAsks }) => (onlyAsks
+			? 'If it does not, this fails, because you may not end its session.'
+			: `If it does not, its session ends${more ? `, and with it ${more}` : ''}.`),
+		(error) => `Waiting for it is not possible now. ${messageOf(error)}`);
 }
 
 /** @param {string} name @param {string} label @param {[value: string, text: string][]} options */

@@ -142,7 +142,7 @@ function askToRelease(name, claim) {
 
 /** The token ensures that only the holder whom the user saw can lose the lock. @param {string} name @param {LockClaim} claim */
 async function forceRelease(name, claim) {
-	const { isSafe, text } = await planBreak(name, claim.token);
+	const text = await planBreak(name, claim.token);
 	ask({
 		title: `Force the release of ${name}`,
 		content: [
@@ -156,7 +156,7 @@ async function forceRelease(name, claim) {
 		verb: 'Force release',
 		command: ({ now }) => command(`locks break --token ${claim.token}${now ? ' --now' : ''}`, name),
 		async run({ reason, now }, signal) {
-			const path = isSafe && !now ? '/v1/lock/break' : '/v1/lock/force_release';
+			const path = now ? '/v1/lock/force_release' : '/v1/lock/break';
 			const { held } = await call(path, { name, token: claim.token, reason, ...now && { now: true } }, signal);
 			return held ? `Released ${name}.` : `Nothing changed: token ${claim.token} no longer holds ${name}.`;
 		},

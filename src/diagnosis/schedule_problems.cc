@@ -16,7 +16,7 @@ Problem blocked_schedule_problem(const v1::ScheduleDescription& schedule) {
   std::string remedy;
   switch (schedule.obstacle()) {
     case v1::SkippedRuns::NO_PERMISSION:
-      why = schedule.creator().empty() ? "it was created without a user, before access control was enabled"
+      why = schedule.creator().empty() ? "it has no creator, and its queue is in another namespace"
                                        : fmt::format("its creator '{}' may not write there", schedule.creator());
       remedy = fmt::format("As a user who may write below {}: `conclave schedule set --take-over {}`.",
                            shell_quote(queue + '/'), name);

@@ -95,6 +95,7 @@ class Connection final : public TcpEvents, public ProtocolHost {
   void close() override;
 
  private:
+  void count_certificate();
   void detect_protocol();
   bool send_output();
 
@@ -109,6 +110,7 @@ class Connection final : public TcpEvents, public ProtocolHost {
   TimerId timer_ = 0;
   Instant timer_at_ = kNever;
   bool has_input_since_flush_ = false;  // Bytes have arrived since the last flush().
+  bool is_certificate_counted_ = false;
   bool is_http2_ = false;
   bool lingering_ = false;
   bool closed_ = false;
@@ -339,7 +341,13 @@ void Connection::request_flush() {
   server_.schedule_flush(*this);
 }
 
+void Connection::count_certificate() {
+  ClientCertificates* const all = server_.options().client_certificates;
+  is_certificate_counted_ = all != nullptr && all->on_shown(server_.loop().now(), socket_->tls()->remote_certificate());
+}
+
 void Connection::on_connected() {
+  count_certificate();
   server_.record_handshake(*this, true);
   CertificateNames names = socket_->tls()->remote_names();
   certificate_name_ = std::move(names.common_name);
@@ -394,7 +402,9 @@ void Connection::close() {
   if (handshake_position) {
     server_.report_tls_refusal(socket_->tls()->failure(), client());
     server_.record_handshake(*this, false);
+    count_certificate();
   }
+  if (is_certificate_counted_) server_.options().client_certificates->on_closed(socket_->tls()->remote_certificate());
   socket_->close();
   if (protocol_) protocol_->end();
   server_.remove_connection(*this);

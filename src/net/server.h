@@ -19,6 +19,7 @@
 #include "net/grpc/status_reason.h"
 #include "net/loop/loop.h"
 #include "net/port_counts.h"
+#include "net/tls/client_certificates.h"
 #include "net/tls/tls.h"
 
 namespace conclave::net {
@@ -207,6 +208,8 @@ struct ServerOptions {
   Duration handshake_timeout = std::chrono::seconds(10);
   // Called when a TLS handshake fails, or only one side uses TLS. May be null.
   OnTlsRefused on_tls_refused;
+  // May be null. Otherwise it must outlive the server.
+  ClientCertificates* client_certificates = nullptr;
 };
 
 // Returns the ALPN protocols that a server offers, in order of preference.

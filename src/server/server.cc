@@ -432,6 +432,7 @@ void ServerProcess::poll_monitors() {
           connection_limits_.poll(loop_.now(), ports_.client_port().port_counts(), peers_->links().port_counts())) {
     log_warning("connections_refused", *line);
   }
+  certificates_.poll_clients(loop_.now(), clock_.wall_milliseconds() / 1000, ports_.certificates());
   peers_->poll(loop_.now());
   formation_->log_wait();
   status_exchange_->poll(loop_.now(), peers_->links().states());
@@ -483,6 +484,7 @@ v1::ServerCondition ServerProcess::condition() const {
     certificate.set_ends(each.ends);
     certificate.set_begins(each.begins);
   }
+  for (const v1::ClientCertificate& each : certificates_.ending_clients()) *condition.add_client_certificates() = each;
   for (const std::string& problem : tls_.problems()) condition.add_certificate_problems(problem);
   status_exchange_->describe_unheard(loop_.now(), condition);
   return condition;

@@ -146,7 +146,7 @@ interface Answers {
   '/v1/lock/list': LockList;
   '/v1/lock/describe': LockState;
   '/v1/lock/request_release': object;
-  '/v1/lock/break': { held?: boolean; also_ends?: string };
+  '/v1/lock/break': { held?: boolean; also_ends?: string; only_asks?: boolean };
   '/v1/election/break': { held?: boolean };
   '/v1/lock/force_release': { held?: boolean };
   '/v1/election/list': Paged & { elections?: Election[] };

@@ -143,6 +143,7 @@ class AuthQueryCall final : public UnaryCall {
     explanation.set_allowed(check.allows());
     explanation.set_enabled(rules().enabled());
     explanation.set_root(rights->is_root);
+    explanation.set_no_password(rules().user(request.user())->no_password);
     for (const std::string& role : rights->roles) {
       const bool is_built_in = role == access::kRoot || (role == access::kMonitor && rights->is_monitor) ||
                                (role == access::kBackup && rights->is_backup);

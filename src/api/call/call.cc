@@ -328,6 +328,11 @@ access::Check Call::check_access(ByteView message) {
   return check;
 }
 
+bool Call::is_login_revoked() {
+  return check_caller().require_user().error() == ErrorId::kInvalidAuthToken &&
+         caller_.kind == Caller::Kind::kVerifiedLogin;
+}
+
 void Call::check_namespace(access::Check& check, ByteView message) {
   const keyspace::NamespaceId id =
       check_keys(context_.keyspace(), check, [&](access::Check& keys) { method_.permission(keys, message); });
@@ -390,7 +395,6 @@ void Call::admit(ByteView message, const access::Check& check) {
       audit_event_ = std::make_unique<AuditEvent>(audit_event(check.rights(), describe_request(method_, message), {}));
     }
   }
-  on_caller_checked();
   on_admitted(message);
 }
 

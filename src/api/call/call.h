@@ -101,6 +101,8 @@ class Call : public net::CallHandler, public Waiter {
 
   [[nodiscard]] const access::Rules& rules() { return context_.gate().rules(); }
   [[nodiscard]] Caller& caller() { return caller_; }
+  // Returns whether the caller's user has got a new password, or was signed out or deleted, since it logged in.
+  [[nodiscard]] bool is_login_revoked();
   // Repeats the access check of the saved request against the current state.
   [[nodiscard]] access::Check recheck_access() {
     return saved_request_ ? check_access(*saved_request_) : check_caller();
@@ -130,8 +132,6 @@ class Call : public net::CallHandler, public Waiter {
   void check_namespace(access::Check& check, ByteView message);
   [[nodiscard]] bool has_unverified_password() { return caller_.kind == Caller::Kind::kPassword && rules().enabled(); }
   void admit(ByteView message, const access::Check& check);
-  // Called before each on_admitted().
-  virtual void on_caller_checked() {}
   [[nodiscard]] AuditEvent audit_event(const access::Rights* rights, std::string range, std::string_view verdict);
   void close(bool succeeded);
 

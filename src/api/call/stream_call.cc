@@ -49,7 +49,7 @@ void StreamCall::end_when_cut_off() {
 }
 
 void StreamCall::on_rules_changed() {
-  if (is_still_authorized()) return;
+  if (!is_login_revoked() && is_still_authorized()) return;
   REACHED(access_stream_ended);
   fail(keyspace::ErrorId::kLeaderChanged);
 }
@@ -100,24 +100,6 @@ void StreamCall::SurplusTimer::on_timer(Instant now) {
   call_.fail_before_handling(keyspace::ErrorId::kNamespaceWatches);
 }
 
-void StreamCall::on_caller_checked() {
-  const bool has_token = caller().kind == Caller::Kind::kVerifiedLogin || caller().kind == Caller::Kind::kToken;
-  if (!has_token || std::exchange(has_started_confirmation_, true)) return;
-  token_confirmation_.request_id = context().requests().register_waiter(token_confirmation_);
-  context().requests().read(token_confirmation_.request_id);
-}
-
-void StreamCall::TokenConfirmation::on_ready(node::RequestId) {
-  request_id = 0;
-  if (call_.check_caller().rights() != nullptr) call_.caller().kind = Caller::Kind::kVerifiedUser;
-}
-
-// If the read round fails, the stream's next request starts another.
-void StreamCall::TokenConfirmation::on_refused(node::RequestId, keyspace::ErrorId) {
-  request_id = 0;
-  call_.has_started_confirmation_ = false;
-}
-
 void StreamCall::on_role_changed() {
   update_no_leader_timer();
 }
@@ -146,7 +128,6 @@ void StreamCall::on_closed() {
   uncount();
   context().timers().stop(surplus_timer_);
   context().rules_listeners().remove(*this);
-  context().requests().forget(std::exchange(token_confirmation_.request_id, 0));
   if (!requires_leader_) return;
   context().role().listeners().remove(*this);
   context().timers().stop(*this);

@@ -5,8 +5,8 @@
 // give up on that error. Our own watches end then without that header: their clients could not tell a server that is
 // cut off from a cluster in which nothing changes.
 //
-// A stream stays open when its token becomes invalid, but not when it loses a permission that it needs. It then ends
-// with "leader changed", so that the client reconnects and only its forbidden requests are refused.
+// A stream stays open when its token grows old, but not when its login is revoked or it loses a permission that it
+// needs. It then ends with "leader changed", so that the client reconnects and only its forbidden requests are refused.
 #pragma once
 
 #include <functional>
@@ -40,18 +40,6 @@ class StreamCall : public Call, public RoleListener, public RulesListener, publi
   [[nodiscard]] bool has_stream_room();
 
  private:
-  // Confirms the stream's token with a read round, after which the token is not checked again. Without the round, a
-  // revoked token could open a lasting stream on a lagging server.
-  class TokenConfirmation final : public Waiter {
-   public:
-    explicit TokenConfirmation(StreamCall& call) : call_(call) {}
-    void on_ready(node::RequestId) override;
-    void on_refused(node::RequestId, keyspace::ErrorId) override;
-    node::RequestId request_id = 0;
-
-   private:
-    StreamCall& call_;
-  };
   // Ends a stream for which its namespace had no room. It is not refused at once, so that a renewal on it passes.
   class SurplusTimer final : public TimerTarget {
    public:
@@ -64,16 +52,13 @@ class StreamCall : public Call, public RoleListener, public RulesListener, publi
   // Only a stream that reads has a payer.
   [[nodiscard]] keyspace::NamespaceId team() const { return payer().is_set() ? payer() : callers_team_; }
   void uncount();
-  void on_caller_checked() final;
   void update_no_leader_timer();
 
-  TokenConfirmation token_confirmation_{*this};
   std::shared_ptr<Account> watch_account_;  // where this stream and its watches are counted
   keyspace::NamespaceId callers_team_;
   size_t watch_count_ = 0;
   size_t key_bytes_ = 0;
   SurplusTimer surplus_timer_{*this};
-  bool has_started_confirmation_ = false;
   bool requires_leader_ = false;
 };
 

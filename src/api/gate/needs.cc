@@ -1,6 +1,7 @@
 #include "api/gate/needs.h"
 
 #include "conclave/v1/session.pb.h"
+#include "coordination/inspection/team_sessions.h"
 #include "etcd/election.pb.h"
 #include "etcd/lock.pb.h"
 #include "etcd/rpc.pb.h"
@@ -59,7 +60,8 @@ void watch(Check& check, ByteView message) {
 
 void lease_time_to_live(Check& check, ByteView message) {
   const auto request = parse_message<etcdserverpb::LeaseTimeToLiveRequest>(message);
-  request.keys() ? check.require_read_lease(LeaseId(request.id())) : check.require_see_lease(LeaseId(request.id()));
+  const LeaseId lease(request.id());
+  request.keys() ? coordination::require_describe_session(check, lease) : check.require_see_lease(lease);
 }
 
 void alarm(Check& check, ByteView message) {
@@ -78,6 +80,14 @@ void proclaim(Check& check, ByteView message) {
 
 void resign(Check& check, ByteView message) {
   require_leader_key_access(check, parse_message<v3electionpb::ResignRequest>(message).leader());
+}
+
+void describe_session(Check& check, ByteView message) {
+  coordination::require_describe_session(check, LeaseId(parse_message<v1::DescribeSession>(message).session()));
+}
+
+void kill_session(Check& check, ByteView message) {
+  coordination::require_end_session(check, LeaseId(parse_message<v1::KillSession>(message).session()));
 }
 
 void keep_session(Check& check, ByteView message) {

@@ -9,12 +9,10 @@
 
 #include "base/bytes.h"
 #include "base/reasons.h"
-#include "base/release_notice.h"
 #include "cli/coordinate/list_commands.h"
 #include "cli/framework/confirmation.h"
 #include "cli/framework/password.h"
 #include "diagnosis/descriptions.h"
-#include "etcd/rpc.pb.h"
 #include "text/plural.h"
 #include "text/quoting.h"
 #include "text/short_duration.h"
@@ -69,114 +67,82 @@ Outcome<v1::LockClaim> find_holder(Endpoints& cluster, const Arguments& argument
   return failed(kNegativeResult, fmt::format("no holder of '{}' has the token {}", name, arguments.token), hint);
 }
 
-// Tells a holder that it is about to lose the lock, so that `conclave lock` can end its command first. Returns whether
-// the cluster accepted the notice.
-bool give_notice(Endpoints& cluster, const Arguments& arguments, int64_t token) {
-  v1::RequestReleaseOfLock notice;
-  notice.set_name(*arguments.name);
-  notice.set_token(token);
-  notice.set_note(forced_release_notice(arguments.reason, kReasonBytesMax));
-  return cluster.write(rpc::locks::kRequestRelease, notice).has_value();
+// `forceful_form` is how the command is changed to act without waiting.
+Failure failure_of_break(Endpoints& cluster, const Answer& answer, std::string_view forceful_form) {
+  Failure failure = cluster.failure_of(answer);
+  if (answer.status.code == net::grpc_code::kUnimplemented) {
+    failure.message = "this server is too old to wait for the holder: upgrade all servers";
+  } else if (answer.status.reason == reason::kPermissionDenied) {
+    failure.message = answer.status.message;
+  } else if (answer.status.reason != reason::kNotYet) {
+    return failure;
+  }
+  failure.hint = fmt::format(
+      "{}, a user with the right to the name takes it at once, but the holder may go on working beside the next one.",
+      forceful_form);
+  return failure;
 }
 
-// Returns zero if the lease has ended or cannot be read.
-Duration granted_ttl_of(Endpoints& cluster, int64_t lease) {
-  etcdserverpb::LeaseTimeToLiveRequest request;
-  request.set_id(lease);
-  const auto answer = cluster.read(rpc::etcd::lease::kLeaseTimeToLive, request);
-  return std::chrono::seconds(answer ? answer->grantedttl() : 0);
-}
-
-// Asks `question`, and breaks a claim without an overlap. Returns whether the token held it. If the cluster cannot do
-// that or the user may not, it only warns, and returns nullopt.
+// Asks `question`, and breaks a claim without an overlap, or fails. Returns whether the token held it.
 template <class Request>
-Outcome<std::optional<bool>> break_patiently(Endpoints& cluster, const Arguments& arguments,
-                                             const std::string& question, rpc::Method<Request, v1::BreakOutcome> method,
-                                             Request request) {
+Outcome<bool> break_patiently(Endpoints& cluster, const Arguments& arguments, const std::string& question,
+                              rpc::Method<Request, v1::BreakOutcome> method, Request request) {
+  const auto send = [&](Duration timeout) -> Outcome<v1::BreakOutcome> {
+    // The token makes a repeat safe.
+    const Answer answer = cluster.call(method.path, request.SerializeAsString(), RetryPolicy::kIdempotent, timeout);
+    const std::string_view forceful_form = arguments.waits_for_leader ? "Without --wait" : "With --now";
+    if (!answer.status.ok()) return std::unexpected(failure_of_break(cluster, answer, forceful_form));
+    if (v1::BreakOutcome outcome; outcome.ParseFromString(answer.message)) return outcome;
+    return std::unexpected(cluster.unparsable_response_failure(answer.endpoint));
+  };
   request.set_name(*arguments.name);
   request.set_reason(arguments.reason);
   request.set_dry_run(true);
-  const Answer answer =
-      cluster.call(method.path, request.SerializeAsString(), RetryPolicy::kIdempotent, cluster.timeout());
-  const bool is_denied = answer.status.reason == reason::kPermissionDenied;
-  if (is_denied || answer.status.reason == reason::kNotYet || answer.status.code == net::grpc_code::kUnimplemented) {
-    print_progress(
-        fmt::format("warning: the holder may go on working beside the next one. Only {} can wait until it has stopped",
-                    is_denied ? "a user who may end its session" : "a cluster at feature level 10"));
-    return std::nullopt;
-  }
-  if (!answer.status.ok()) return std::unexpected(cluster.failure_of(answer));
-  v1::BreakOutcome plan;
-  if (!plan.ParseFromString(answer.message))
-    return std::unexpected(cluster.unparsable_response_failure(answer.endpoint));
+  ASSIGN_OR_RETURN(const v1::BreakOutcome plan, send(cluster.timeout()));
   if (!plan.held()) return false;
-  const std::string cost = fmt::format("Unless it lets go within one TTL, its session ends{}{}.",
-                                       plan.also_ends().empty() ? "" : ", and with it ", plan.also_ends());
+  const std::string cost = plan.only_asks()
+                               ? "You may not end its session, so this fails unless it lets go within one TTL."
+                               : fmt::format("Unless it lets go within one TTL, its session ends{}{}.",
+                                             plan.also_ends().empty() ? "" : ", and with it ", plan.also_ends());
   RETURN_IF_ERROR(confirm(arguments, fmt::format("{} {}", question, cost)));
   print_progress(fmt::format("waiting up to {} for the holder to release '{}'{}", format_short_duration(plan.wait_ms()),
                              request.name(), arguments.skips_confirmation ? ". " + cost : ""));
   request.set_dry_run(false);
   // A new leader of the cluster gives the session its full TTL again.
-  const Duration timeout = cluster.timeout() + 2 * std::chrono::milliseconds(plan.wait_ms());
-  // The token makes a repeat safe.
-  ASSIGN_OR_RETURN(const auto outcome, cluster.ask(method, request, RetryPolicy::kIdempotent, timeout));
+  ASSIGN_OR_RETURN(const auto outcome, send(cluster.timeout() + 2 * std::chrono::milliseconds(plan.wait_ms())));
   return outcome.held();
 }
 
 // Returns whether the token held the lock.
-Outcome<bool> force_release(Endpoints& cluster, const Arguments& arguments, const v1::LockClaim& holder) {
-  const std::string& name = *arguments.name;
-  RETURN_IF_ERROR(confirm(arguments, fmt::format("Take '{}' from {} (token {})? It may still be working.", name,
-                                                 diagnosis::describe_claim_client(holder), holder.token())));
-  Duration grace{};
-  bool has_notice = false;
-  if (!arguments.skips_grace_period && holder.is_session() && !holder.is_delayed()) {
-    // The server waits up to one TTL for the holder, so extend the timeout. If the session has ended meanwhile, there
-    // is no wait.
-    if (const auto session = describe_session(cluster, holder.lease())) {
-      grace = std::chrono::milliseconds(session->ttl_ms());
-      print_progress(fmt::format("asked the holder to release '{}', waiting up to {}; --now does not wait", name,
-                                 format_short_duration(session->ttl_ms())));
-      has_notice = give_notice(cluster, arguments, holder.token());
-    }
-  } else if (!arguments.skips_grace_period) {
-    // The server also waits for a holder that cannot be asked, such as one of etcd's clients.
-    grace = granted_ttl_of(cluster, holder.lease());
-    if (grace > Duration::zero()) {
-      print_progress(fmt::format("waiting up to {} for the holder to release '{}'; --now does not wait",
-                                 format_short_duration(to_milliseconds(grace)), name));
-    }
+Outcome<bool> take_lock(Endpoints& cluster, const Arguments& arguments, const v1::LockClaim& holder) {
+  const std::string question = fmt::format("Take '{}' from {} (token {})?", *arguments.name,
+                                           diagnosis::describe_claim_client(holder), holder.token());
+  if (!arguments.skips_grace_period) {
+    if (!holder.is_session() && !holder.is_delayed()) print_progress(kEtcdHolderWarning);
+    v1::BreakLock request;
+    request.set_token(holder.token());
+    return break_patiently(cluster, arguments, question, rpc::locks::kBreak, request);
   }
+  RETURN_IF_ERROR(confirm(arguments, question + " It may still be working."));
   v1::ForceReleaseLock request;
-  request.set_name(name);
+  request.set_name(*arguments.name);
   request.set_token(holder.token());
   request.set_reason(arguments.reason);
-  request.set_now(arguments.skips_grace_period);
-  ASSIGN_OR_RETURN(const auto released, cluster.write(rpc::locks::kForceRelease, request, grace));
-  return released.held() || has_notice;
+  request.set_now(true);
+  ASSIGN_OR_RETURN(const auto released, cluster.write(rpc::locks::kForceRelease, request));
+  return released.held();
 }
 
 Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
-  std::optional<bool> held;
-  if (!arguments.skips_grace_period) {
-    if (!holder.is_session() && !holder.is_delayed()) print_progress(kEtcdHolderWarning);
-    v1::BreakLock request;
-    request.set_token(holder.token());
-    const std::string question =
-        fmt::format("Take '{}' from {} (token {})?", name, diagnosis::describe_claim_client(holder), holder.token());
-    ASSIGN_OR_RETURN(held, break_patiently(cluster, arguments, question, rpc::locks::kBreak, request));
-  }
-  if (!held) {
-    ASSIGN_OR_RETURN(held, force_release(cluster, arguments, holder));
-  }
-  if (!*held && diagnosis::is_decimal_claim(holder)) {
+  ASSIGN_OR_RETURN(const bool held, take_lock(cluster, arguments, holder));
+  if (!held && diagnosis::is_decimal_claim(holder)) {
     return failed(
         kNegativeResult,
         fmt::format("the key '{}' was already gone, or the server is of release 0.5 and has left it", holder.key()));
   }
-  if (!*held) {
+  if (!held) {
     return failed(kNegativeResult, fmt::format("token {} had already released '{}'", holder.token(), name));
   }
   print_result(fmt::format("token {} no longer holds '{}'", holder.token(), name));
@@ -281,8 +247,8 @@ Outcome<> transfer_leadership(Endpoints& cluster, const Arguments& arguments) {
     request.set_to(successor);
     const std::string question = fmt::format("Make session {:x} the leader of '{}' in place of {}?", successor, name,
                                              leader.empty() ? "the current one" : leader);
-    ASSIGN_OR_RETURN(const auto held, break_patiently(cluster, arguments, question, rpc::elections::kBreak, request));
-    if (held) return report_leader(cluster, name, successor);
+    RETURN_IF_ERROR(break_patiently(cluster, arguments, question, rpc::elections::kBreak, request));
+    return report_leader(cluster, name, successor);
   }
   RETURN_IF_ERROR(confirm(arguments, fmt::format("Make session {:x} the leader of '{}'? {} may still be working.",
                                                  successor, name, leader.empty() ? "The current leader" : leader)));

@@ -14,12 +14,11 @@
 #include "cli/framework/exit_code.h"
 #include "cli/framework/password.h"
 #include "cli/namespace/survey.h"
+#include "cli/operate/schedule_warnings.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "conclave/v1/auth.pb.h"
-#include "conclave/v1/schedule.pb.h"
 #include "etcd/rpc.pb.h"
-#include "text/plural.h"
 #include "text/quoting.h"
 
 namespace conclave::cli {
@@ -81,12 +80,12 @@ class AccessCommands {
     ASSIGN_OR_RETURN(const auto password, outcome_of(new_password("root"), usage_failure));
     v1::InitAuth request;
     request.set_password(password);
-    return change(rpc::auth::kInit, request,
-                  "created user root and enabled access control; commands now need --user or a user's certificate");
+    return switch_on(rpc::auth::kInit, request,
+                     "created user root and enabled access control; commands now need --user or a user's certificate");
   }
 
   Outcome<> enable() {
-    return change(rpc::etcd::auth::kAuthEnable, pb::AuthEnableRequest(), "access control is enabled");
+    return switch_on(rpc::etcd::auth::kAuthEnable, pb::AuthEnableRequest(), "access control is enabled");
   }
 
   Outcome<> disable() {
@@ -184,6 +183,15 @@ class AccessCommands {
   }
 
   Outcome<> change_password() {
+    // For such a user, etcd's call succeeds and sets nothing.
+    v1::ExplainAccess question;
+    question.set_user(arguments_.user);
+    const auto user = endpoints_.read(rpc::auth::kExplain, question);
+    if (user && user->no_password()) {
+      return failed(kNegativeResult,
+                    fmt::format("user '{}' was added with --no-password, and cannot have one", arguments_.user),
+                    "It logs in by its certificate. To give it a password, delete it and add it again.");
+    }
     ASSIGN_OR_RETURN(const auto password, outcome_of(new_password(arguments_.user), usage_failure));
     pb::AuthUserChangePasswordRequest request;
     request.set_name(arguments_.user);
@@ -280,26 +288,18 @@ class AccessCommands {
   Outcome<> take_away(rpc::Method<Request, Response> method, const Request& request, const std::string& done) {
     RETURN_IF_ERROR(change(method, request, done));
     (void)std::fflush(stdout);
-    warn_of_stopped_schedules();
+    warn_of_stopped_schedules(endpoints_);
     return {};
   }
 
-  void warn_of_stopped_schedules() {
-    v1::ListSchedules request;
-    request.set_only_troubled(true);
-    std::vector<std::string> stopped;
-    while (const auto page = endpoints_.read(rpc::schedules::kList, request)) {
-      for (const v1::ScheduleDescription& schedule : page->schedules()) {
-        if (schedule.obstacle() == v1::SkippedRuns::NO_PERMISSION) stopped.push_back(schedule.name());
-      }
-      if (!page->more()) break;
-      request.set_after(page->last());
-    }
-    if (stopped.empty()) return;
-    print_progress(fmt::format(
-        "warning: {} cannot run without the creator's permission. Run `conclave schedule set --take-over {}`{}",
-        format_count(stopped.size(), "schedule"), quote_final_argument(stopped.front()),
-        stopped.size() > 1 ? "; `conclave doctor` names the others" : ""));
+  // Like change(), and then says what becomes of the schedules from before access control.
+  template <class Request, class Response>
+  Outcome<> switch_on(rpc::Method<Request, Response> method, const Request& request, const std::string& done) {
+    const std::vector<std::string> lines = describe_schedules_without_creator(endpoints_);
+    RETURN_IF_ERROR(change(method, request, done));
+    (void)std::fflush(stdout);
+    for (const std::string& line : lines) print_progress(line);
+    return {};
   }
 
   // A mistyped name must not leave a user without a namespace behind.

@@ -13,6 +13,7 @@
 #include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/recipe.h"
+#include "coordination/inspection/team_sessions.h"
 
 namespace conclave::coordination {
 namespace {
@@ -90,9 +91,13 @@ void BreakCall::find_claim() {
   const Duration expiry = ttl_ * 103 / 100;
   outcome_.set_held(true);
   outcome_.set_wait_ms(to_milliseconds(expiry));
-  if (is_on_original_lease(*key)) {
+  outcome_.set_only_asks(!is_in_lock_delay(view(), *key) && !may_end(key->lease));
+  if (outcome_.only_asks()) {
+    outcome_.set_wait_ms(to_milliseconds(ttl_) + holder.lock_delay_ms());
+  } else if (is_on_original_lease(*key)) {
     outcome_.set_wait_ms(to_milliseconds(ttl_ + expiry) + holder.lock_delay_ms());
-    const bool may_name = host().check_caller().require_read_lease(key->lease).allows();
+    access::Check caller = host().check_caller();
+    const bool may_name = require_describe_session(caller, key->lease).allows();
     outcome_.set_also_ends(describe_other_holdings(host().keyspace(), *claim_, may_name));
   }
   follow_claim(*claim_);
@@ -109,7 +114,12 @@ void BreakCall::follow_claim(const OwnedClaim& claim) {
   }
   CommandBuilder command;
   command.if_create_revision(claim.key, claim.create).if_attached_to_lease(claim.key, claim.lease);
-  if (!add_successor(command) || !check_may_end(claim.lease)) return;
+  if (!add_successor(command)) return;
+  // A client of etcd cannot be asked, so there is nothing to wait for.
+  if ((stage_ == Stage::kStopRenewals || !claim.is_session) && !may_end(claim.lease)) {
+    return fail(native_error(keyspace::GrpcCode::kPermissionDenied, reason::kPermissionDenied,
+                             "the holder has not let go, and you may not end its session"));
+  }
   if (request_.dry_run()) return answer(outcome_.SerializeAsString());
   if (stage_ == Stage::kStopRenewals) {
     const ReleaseRequestRecord record{.token = request_.token(), .forced = true, .note = request_.reason()};
@@ -135,11 +145,9 @@ void BreakCall::done() {
   begin();
 }
 
-bool BreakCall::check_may_end(LeaseId lease) {
-  if (host().check_caller().require_write_lease(lease).allows()) return true;
-  fail(native_error(keyspace::GrpcCode::kPermissionDenied, reason::kPermissionDenied,
-                    "a break without an overlap needs the permission to end the holder's session"));
-  return false;
+bool BreakCall::may_end(LeaseId lease) {
+  access::Check caller = host().check_caller();
+  return require_end_session(caller, lease).allows();
 }
 
 void BreakCall::fail_as_foreign() {

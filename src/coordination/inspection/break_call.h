@@ -33,7 +33,7 @@ class BreakCall : public ReadModifyWriteCall {
 
   void find_claim();
   void follow_claim(const OwnedClaim& claim);
-  [[nodiscard]] bool check_may_end(LeaseId lease);
+  [[nodiscard]] bool may_end(LeaseId lease);
   void fail_as_foreign();
 
   v1::BreakLock request_;

@@ -7,6 +7,7 @@
 
 #include "coordination/common/retired_sessions.h"
 #include "coordination/inspection/named_calls.h"
+#include "coordination/inspection/team_sessions.h"
 #include "keyspace/tables/clearance.h"
 
 namespace conclave::coordination {
@@ -146,7 +147,7 @@ class ListSessionsCall final : public SessionDetailsCall {
       if (!session) continue;  // the session has ended and is still being removed
       if (!user_.empty() && session->user() != user_) continue;
       access::Check caller = host().check_caller();
-      if (!caller.may_monitor() && !caller.require_read_lease(at->second.lease).allows()) continue;
+      if (!caller.may_monitor() && !require_describe_session(caller, at->second.lease).allows()) continue;
       if (list_.sessions_size() == page_size_) {
         list_.set_more(true);
         return true;

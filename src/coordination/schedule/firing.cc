@@ -94,11 +94,20 @@ size_t bytes_of_run(const ScheduleDefinition& definition) {
   return definition.value.size() + 3 * definition.queue.size() + kFixedBytes;
 }
 
-SkipCause obstacle_of(const SessionsBackend& backend, const ScheduleDefinition& definition) {
+bool needs_creator(const keyspace::View& view, ByteView name, const ScheduleDefinition& definition) {
+  return definition.creator.empty() && view.namespaces().of_name(name) != view.namespaces().of_name(definition.queue);
+}
+
+bool may_fire(const SessionsBackend& backend, ByteView name, const ScheduleDefinition& definition) {
+  return (definition.creator.empty() && !needs_creator(backend.view(), name, definition)) ||
+         backend.may_put_tasks(definition.creator, definition.queue);
+}
+
+SkipCause obstacle_of(const SessionsBackend& backend, ByteView name, const ScheduleDefinition& definition) {
   const keyspace::View& view = backend.view();
   const std::string& queue = definition.queue;
   // The queue has another namespace than the schedule only if that was put around it later.
-  if (is_in_closed_namespace(view, queue) || !backend.may_put_tasks(definition.creator, queue))
+  if (is_in_closed_namespace(view, queue) || !may_fire(backend, name, definition))
     return v1::SkippedRuns::NO_PERMISSION;
   if (view.get(pool_key(queue)) || (!is_queue(view, queue) && room_for(view, keyspace::Limit::kQueues, queue) <= 0))
     return v1::SkippedRuns::NO_QUEUE;

@@ -308,6 +308,7 @@ class UpdateScheduleCall final : public ScheduleChangeCall<v1::UpdateSchedule> {
     ScheduleDefinition paused = stored->definition;
     paused.is_paused = true;
     const bool only_pauses = wanted.definition == paused && !request().reset();
+    if (!only_pauses && wanted.definition.creator.empty()) wanted.definition.creator = caller_name();
     if (only_pauses || check_definition(wanted.definition)) store(stored, std::move(wanted));
   }
 };
@@ -339,12 +340,12 @@ class RunScheduleCall final : public ScheduleCall<v1::RunSchedule> {
  private:
   // The gate refuses the write if the quota is full or the namespace is closed, and knows the right words for that.
   [[nodiscard]] bool check_no_obstacle(const ScheduleDefinition& definition) {
-    if (!host().backend().may_put_tasks(definition.creator, definition.queue)) {
+    if (!may_fire(host().backend(), name(), definition)) {
       return refuse({GrpcCode::kPermissionDenied, reason::kPermissionDenied,
                      "the schedule's creator may not write to its queue; `conclave schedule set --take-over` makes "
                      "you the creator"});
     }
-    const SkipCause obstacle = obstacle_of(host().backend(), definition);
+    const SkipCause obstacle = obstacle_of(host().backend(), name(), definition);
     if (obstacle == v1::SkippedRuns::NO_QUEUE)
       return refuse(view().get(pool_key(definition.queue)) ? kIsAPool : kTooManyQueues);
     return obstacle != v1::SkippedRuns::QUEUE_FULL ||

@@ -96,6 +96,7 @@ v1::ScheduleDescription describe_schedule(const SessionsBackend& backend, const 
   out.set_name(name);
   describe_settings(definition, *out.mutable_settings());
   out.set_creator(definition.creator);
+  out.set_needs_creator(needs_creator(backend.view(), name, definition));
   out.set_is_unfinished(is_last_run_unfinished(backend.view(), progress));
   out.mutable_last_run()->set_state(state_of_last_run(backend.view(), progress));
   if (!definition.allows_overlap) {
@@ -104,7 +105,7 @@ v1::ScheduleDescription describe_schedule(const SessionsBackend& backend, const 
       out.set_blocking_task(progress.last_task);
   }
   out.set_is_closed(is_in_closed_namespace(backend.view(), name));
-  if (!out.is_closed()) out.set_obstacle(obstacle_of(backend, definition));
+  if (!out.is_closed()) out.set_obstacle(obstacle_of(backend, name, definition));
   describe_past(recurrence, progress, out);
   describe_future(recurrence, progress, schedule_time_of(backend.wall_milliseconds()), next_runs, out);
   return out;

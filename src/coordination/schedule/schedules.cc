@@ -272,7 +272,7 @@ void Schedules::add_run(const std::string& name, int64_t instant, StoredSchedule
   const keyspace::View& view = backend_.view();
   auto& [definition, progress, written_at] = schedule;
   const std::string key = item_key(definition.queue, scheduled_task_name(name, instant));
-  const SkipCause obstacle = obstacle_of(backend_, definition);
+  const SkipCause obstacle = obstacle_of(backend_, name, definition);
   if (obstacle != v1::SkippedRuns::NONE) return count_skipped(obstacle, 1, instant, progress);
   // This comes before the check for an overlap, because the run before cannot be finished in a deleted queue.
   if (batch.queues.insert(definition.queue).second)

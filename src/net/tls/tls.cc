@@ -333,7 +333,25 @@ TlsSession::~TlsSession() {
 std::unique_ptr<TlsSession> TlsSession::accept(std::shared_ptr<const TlsContext> context) {
   std::unique_ptr<TlsSession> session(new TlsSession(std::move(context)));
   SSL_set_accept_state(session->native_);
+  SSL_set_verify(session->native_, SSL_get_verify_mode(session->native_), note_certificate);
   return session;
+}
+
+// OpenSSL keeps no certificate that it has refused. It checks the dates after the signatures.
+int TlsSession::note_certificate(int is_valid, X509_STORE_CTX* check) {
+  const bool is_signed = is_valid == 1 || X509_STORE_CTX_get_error(check) == X509_V_ERR_CERT_HAS_EXPIRED;
+  if (!is_signed || X509_STORE_CTX_get_error_depth(check) != 0) return is_valid;
+  const auto seconds_of = [](const ASN1_TIME* time) -> int64_t {
+    std::tm parts{};
+    return ASN1_TIME_to_tm(time, &parts) == 1 ? ::timegm(&parts) : 0;
+  };
+  const auto* const native = static_cast<SSL*>(X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx()));
+  const X509* const certificate = X509_STORE_CTX_get_current_cert(check);
+  static_cast<TlsSession*>(BIO_get_data(SSL_get_rbio(native)))->remote_certificate_ = {
+      .name = common_name_of(certificate),
+      .begins = seconds_of(X509_get0_notBefore(certificate)),
+      .ends = seconds_of(X509_get0_notAfter(certificate))};
+  return is_valid;
 }
 
 std::unique_ptr<TlsSession> TlsSession::connect(std::shared_ptr<const TlsContext> context, const std::string& host) {
@@ -372,6 +390,7 @@ void TlsSession::record_failure(int result) {
   const unsigned long error = ERR_peek_error();
   if (verdict != X509_V_OK && ERR_GET_REASON(error) == SSL_R_CERTIFICATE_VERIFY_FAILED) {
     failure_ = fmt::format("the other side's certificate is refused: {}", X509_verify_cert_error_string(verdict));
+    if (!remote_certificate_.name.empty()) failure_ += fmt::format(" (that of '{}')", remote_certificate_.name);
     if (verdict == X509_V_ERR_HOSTNAME_MISMATCH || verdict == X509_V_ERR_IP_ADDRESS_MISMATCH)
       failure_reason_ = reason::kTlsNameMismatch;
   } else if (ERR_GET_REASON(error) == SSL_R_WRONG_VERSION_NUMBER || ERR_GET_REASON(error) == SSL_R_HTTP_REQUEST) {

@@ -18,6 +18,7 @@
 
 struct ssl_ctx_st;
 struct ssl_st;
+struct x509_store_ctx_st;
 
 namespace conclave::net {
 
@@ -87,6 +88,13 @@ struct CertificateNames {
   bool has_member_uri = false;
 };
 
+// A certificate that the trusted CA has signed, although it may have expired. Times are in seconds since 1970.
+struct RemoteCertificate {
+  std::string name;
+  int64_t begins = 0;
+  int64_t ends = 0;  // zero if there is none
+};
+
 // The TLS state of one connection. It holds a few KiB of OpenSSL state and at most one incomplete record.
 class TlsSession {
  public:
@@ -125,11 +133,14 @@ class TlsSession {
   // certificate has no such URI, an identical DNS name also counts.
   [[nodiscard]] bool identifies_member(std::string_view name) const;
   [[nodiscard]] CertificateNames remote_names() const;
+  // Only an accepted session knows it. It proves no identity, because the handshake may have failed.
+  [[nodiscard]] const RemoteCertificate& remote_certificate() const { return remote_certificate_; }
 
  private:
   struct BufferBio;
   explicit TlsSession(std::shared_ptr<const TlsContext> context);
   void record_failure(int result);
+  static int note_certificate(int is_valid, x509_store_ctx_st* check);
 
   const std::shared_ptr<const TlsContext> context_;
   ssl_st* native_ = nullptr;
@@ -137,6 +148,7 @@ class TlsSession {
   ByteView wire_input_;
   std::string* wire_output_ = nullptr;
   Phase phase_ = Phase::kHandshake;
+  RemoteCertificate remote_certificate_;
   std::string failure_;
   std::string_view failure_reason_;  // empty for TLS_FAILED
 };

@@ -4,6 +4,7 @@
 
 #include <fmt/format.h>
 
+#include "base/to_text.h"
 #include "calendar/time_zone.h"
 #include "server/log/log.h"
 #include "server/monitoring/findings.h"
@@ -28,6 +29,30 @@ void CertificateMonitor::log_expiry(int64_t wall_seconds, bool only_expiring) co
     } else if (!only_expiring) {
       log_info("certificate", "a certificate was read", fields);
     }
+  }
+}
+
+void CertificateMonitor::poll_clients(Instant now, int64_t wall_seconds, net::ClientCertificates& clients) {
+  constexpr size_t kNamedMax = 20;
+  ending_clients_.clear();
+  for (const auto& [name, seen] : clients.in_use(now)) {
+    const net::RemoteCertificate& certificate = seen.certificate;
+    const int64_t warned_from = certificate.ends - certificate_warning_seconds(certificate.begins, certificate.ends);
+    if (wall_seconds < warned_from) continue;
+    v1::ClientCertificate& ending = ending_clients_.emplace_back();
+    ending.set_name(to_short_text(name));
+    ending.set_ends(certificate.ends);
+    // One that lives for an hour is always recent, so it must also have been shown near its end.
+    ending.set_is_recent(now - seen.shown_at <= std::min<Duration>(net::ClientCertificates::kRecent,
+                                                                   std::chrono::seconds(wall_seconds - warned_from)));
+  }
+  std::ranges::sort(ending_clients_, {}, [](const auto& each) { return std::pair(!each.is_recent(), each.ends()); });
+  ending_clients_.resize(std::min(ending_clients_.size(), kNamedMax));
+  std::erase_if(client_logged_at_, [now](const auto& each) { return now - each.second >= std::chrono::days(1); });
+  for (const v1::ClientCertificate& each : ending_clients_) {
+    if (!client_logged_at_.emplace(each.name(), now).second) continue;
+    log_warning("client_certificate_ends", "a client's certificate expires soon, or has expired; replace it",
+                {{"name", each.name()}, {"ends", calendar::format_utc(each.ends())}});
   }
 }
 

@@ -122,6 +122,7 @@ class Diagnosis {
       check_round_trip(server);
       check_backups(server);
     }
+    check_client_certificates();
     check_full_disks();
     check_links();
     check_permits();
@@ -508,6 +509,23 @@ class Diagnosis {
                                 format_period(left)),
                     remedy);
       }
+    }
+  }
+
+  void check_client_certificates() {
+    std::map<std::string, v1::ClientCertificate> by_name;
+    for (const v1::ServerStatus& server : view_.servers()) {
+      for (const v1::ClientCertificate& each : server.condition().client_certificates()) {
+        if (!server.is_down() && !by_name[each.name()].is_recent()) by_name[each.name()] = each;
+      }
+    }
+    for (const auto& [name, certificate] : by_name) {
+      const int64_t left = certificate.ends() - inputs_.wall_seconds;
+      add_finding(certificate.is_recent() ? kWarning : kNote, "client_certificate_ends",
+                  fmt::format("the certificate with which '{}' connected {}", name,
+                              left <= 0 ? "has expired" : "expires in " + format_period(left)),
+                  "Give its clients a new one, unless they have it. Open connections go on, but new ones are refused "
+                  "after the expiry. The finding ends within an hour of the old one's last use.");
     }
   }
 

@@ -49,7 +49,8 @@ Status ClientPorts::listen(net::Loop& loop, net::Service& service, std::shared_p
                                                  .keep_alive = options_.keep_alive,
                                                  .browser_hosts = browser_hosts(),
                                                  .tls = std::move(tls),
-                                                 .on_tls_refused = std::move(on_tls_refused)}));
+                                                 .on_tls_refused = std::move(on_tls_refused),
+                                                 .client_certificates = &certificates_}));
   if (options_.ops_listen) {
     ops_service_ = std::make_unique<OpsService>(service);
     ASSIGN_OR_RETURN(ops_server_, net::Server::listen(loop, *ops_service_,

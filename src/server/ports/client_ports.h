@@ -25,6 +25,7 @@ class ClientPorts {
                               std::function<bool(std::string_view)> is_member_name, net::OnTlsRefused on_tls_refused);
 
   [[nodiscard]] net::Server& client_port() const { return *server_; }
+  [[nodiscard]] net::ClientCertificates& certificates() { return certificates_; }
   [[nodiscard]] uint64_t descriptors_max() const { return descriptors_max_; }
   [[nodiscard]] std::vector<std::string> advertised_urls() const;
   void flush();
@@ -41,6 +42,7 @@ class ClientPorts {
   const ServerOptions& options_;
   const StartupPlan& plan_;
   uint64_t descriptors_max_ = 0;
+  net::ClientCertificates certificates_;
   std::unique_ptr<net::Server> server_;
   AdminSocket admin_socket_;
   std::unique_ptr<net::Service> ops_service_;
