@@ -20,8 +20,6 @@ constexpr uint32_t kEarlyOwnerLossesMax = 3;
 // The waits of an item that is held back double from the first to the second.
 constexpr Duration kCrashLoopBackoffInitial = std::chrono::seconds(10);
 constexpr Duration kCrashLoopBackoffMax = std::chrono::minutes(10);
-// A probe interrupts another worker's item, so it is rarer than in a queue.
-constexpr int kRestsPerProbe = 10;
 
 Duration crash_loop_backoff(uint32_t doublings) {
   return std::min<Duration>(kCrashLoopBackoffInitial * (1U << std::min(doublings, 6U)), kCrashLoopBackoffMax);
@@ -100,7 +98,7 @@ void Planner::record_owner_loss(Instant now, Entry& entry, const Item& before, c
   const bool is_evidence = history.early_owner_losses < kEarlyOwnerLossesMax || young == member->owned_items;
   // A worker may delete an item that it has finished, and give it back before it is asked.
   const bool still_exists = entry.second.created == before.created && before.state != ItemState::kStale;
-  const bool is_spared = failures_.spares_work(now, member->who());
+  const bool is_spared = failures_.is_set_aside(member->who());
   if (is_crash) {
     failures_.on_crash(now, member->who(), entry.first);
   } else if (is_given_up && still_exists && (member->is_set_aside || (is_other_item && is_evidence))) {
@@ -210,7 +208,7 @@ void Planner::probe_workers(Instant now, std::vector<Step>& steps, size_t steps_
     const bool is_on_trial = !member.young_items.empty() || member.incoming_items > 0;
     if (is_on_trial || room_of(member) != Room::kSpare || steps.size() >= steps_max) continue;
     if (!member.is_set_aside) continue;
-    if (now >= failures_.next_probe_at(lease, kRestsPerProbe)) {
+    if (now >= failures_.next_probe_at(lease)) {
       failures_.on_probe(now, lease);
       if (Entry* const probe = pick_probe(now, member)) {
         REACHED(pool_worker_probed);
@@ -218,7 +216,7 @@ void Planner::probe_workers(Instant now, std::vector<Step>& steps, size_t steps_
         recall(now, *probe, &member, steps);
       }
     }
-    plan_again_at(failures_.next_probe_at(lease, kRestsPerProbe));
+    plan_again_at(failures_.next_probe_at(lease));
   }
 }
 

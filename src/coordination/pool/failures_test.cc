@@ -97,7 +97,7 @@ TEST(WorkerFailuresTest, ASuccessorIsNotProbedAgainAtOnce) {
   failures.on_probe(probed_at, LeaseId(4));
   failures.remove_worker(probed_at + 3s, LeaseId(4));
   failures.set_worker(probed_at + 3s, {LeaseId(5), name}, true);
-  EXPECT_EQ(failures.next_probe_at(LeaseId(5), 10), probed_at + 10s);
+  EXPECT_EQ(failures.next_probe_at(LeaseId(5)), probed_at + 10s);
 }
 
 TEST_F(PoolFailuresTest, ARestartOrAnOperatorClearsAWorkerAtOnce) {

@@ -34,7 +34,6 @@ struct Queues::Command {
   size_t events_left = 0;                 // the number of events that still fit
   std::set<LeaseId> guarded_consumers;    // the consumers whose records are already guarded
   std::set<std::string> dead_letters;     // the keys that the command writes in dead-letter queues
-  std::set<const Queue*> without_probes;  // the queues in which no probe is due
   RunChanges runs{view, feature_level};
 };
 
@@ -183,47 +182,24 @@ bool Queues::may_start(const Command& out, const QueueMap::value_type& entry) {
 
 Queues::Choice Queues::choose_for_set_aside(LeaseId lease, QueueMap::value_type& entry, const Command& out) {
   using enum Backlog::Kind;
-  const auto& [name, queue] = entry;
-  const Choice fresh{.queue = &entry, .task = queue.waiting.next(kFresh, kFresh).task, .reluctance = kLastChoice};
-  if (const Instant rested_at = queue.failures.rested_at(lease); out.now < rested_at) {
-    if (fresh.task == nullptr) rate_deadlines_.emplace(rested_at, name);
-    return fresh;
-  }
-  Choice choice = fresh;
-  choice.task = queue.waiting.longest_ready_retry();
+  const Queue& queue = entry.second;
+  const Task* const fresh = queue.waiting.next(kFresh, kFresh).task;
+  const auto only_fresh_until = [&](Instant end, uint32_t reluctance) {
+    if (fresh == nullptr) rate_deadlines_.emplace(std::min(end, queue.failures.lapses_at(who(lease))), entry.first);
+    return Choice{.queue = &entry, .task = fresh, .reluctance = reluctance};
+  };
+  if (const Instant at = queue.failures.rested_at(lease); out.now < at) return only_fresh_until(at, kLastChoice);
+  const Task* retry = queue.waiting.least_tried_retry();
   const Task* const suspect = queue.waiting.next(kSuspect, kSuspect).task;
   if (suspect != nullptr && consumers_.at(lease).tasks < queue.waiting.runs_among_max_of(*suspect) &&
-      (choice.task == nullptr || suspect->ready_at < choice.task->ready_at)) {
-    choice.task = suspect;
+      (retry == nullptr || suspect->retry_order() < retry->retry_order())) {
+    retry = suspect;
   }
   // Fresh tasks that are postponed again and again clear no worker, so they must not always come first.
-  if (choice.task == nullptr || (fresh.task != nullptr && fresh.task->ready_at <= choice.task->ready_at)) return fresh;
-  if (out.feature_level >= kWorkersFeatureLevel) return choice;
-  // The worker's server may be of release 0.4, which would charge its failure.
-  const std::optional<keyspace::KeyValue> task = out.view.get(item_key(name, choice.task->name));
-  const uint32_t attempts = task ? record_with_loss(out.view, entry, *task).value_or(TaskRecord()).attempts : 0;
-  return attempts > 0 && attempts + 1 >= attempts_max_of(queue.settings) ? fresh : choice;
-}
-
-bool Queues::assign_probe(QueueMap::value_type& entry, Command& out) {
-  Queue& queue = entry.second;
-  if (queue.failures.failing().empty() || out.without_probes.contains(&queue)) return false;
-  const Task* const fresh = queue.waiting.next(Backlog::Kind::kFresh, Backlog::Kind::kFresh).task;
-  for (const LeaseId lease : queue.failures.failing()) {
-    if (fresh == nullptr || !consumers_.at(lease).rank || !queue.failures.is_set_aside(who(lease)) ||
-        out.now < queue.failures.next_probe_at(lease, 1)) {
-      continue;
-    }
-    const Choice choice = choose_task(lease, out);
-    if (choice.task != fresh) continue;
-    if (!admit_run(choice, out)) return true;
-    REACHED(queue_worker_probed);
-    queue.failures.on_probe(out.now, lease);
-    assign(choice, lease, out);
-    return true;
-  }
-  out.without_probes.insert(&queue);
-  return false;
+  if (retry == nullptr || (fresh != nullptr && fresh->ready_at <= retry->ready_at)) return only_fresh_until(kNever, 0);
+  const bool is_last = retry->attempts > 0 && retry->attempts + 1 >= attempts_max_of(queue.settings);
+  if (const Instant at = queue.failures.next_probe_at(lease); is_last && out.now < at) return only_fresh_until(at, 0);
+  return {.queue = &entry, .task = retry, .reluctance = kLastChoice, .is_probe = is_last};
 }
 
 // Takes from the consumer's highest-priority queue that has a task for it. If a suspect needs a worker with fewer
@@ -238,14 +214,14 @@ Queues::Choice Queues::choose_task(LeaseId lease, Command& out) {
     if (!found->second.is_loaded && !found->second.settings.paused()) return {};
     if (!may_start(out, *found)) continue;
     const WorkerFailures& failures = found->second.failures;
-    if (failures.is_set_aside({lease, consumer.record.worker})) {
+    if (failures.is_set_aside(out.now, {lease, consumer.record.worker})) {
       if (const Choice choice = choose_for_set_aside(lease, *found, out); choice.task != nullptr) return choice;
       continue;
     }
     const Backlog& waiting = found->second.waiting;
     if (const Task* const suspect = waiting.next(kSuspect, kSuspect).task) {
       if (consumer.tasks < waiting.runs_among_max_of(*suspect)) return {.queue = &*found, .task = suspect};
-      const auto may_run_it = [&](const auto& other) { return !failures.is_set_aside(who(other.second)); };
+      const auto may_run_it = [&](const auto& other) { return !failures.is_set_aside(out.now, who(other.second)); };
       if (std::ranges::find_if(*consumers_.available_for(name), may_run_it)->second == lease) return {};
     }
     const Backlog::Next next = waiting.next(kFresh, kRetry);
@@ -261,7 +237,6 @@ bool Queues::assign_next(const std::string& name, Command& out) {
   const Consumers::Available* const available = consumers_.available_for(name);
   const auto found = queues_.find(name);
   if (available == nullptr || found == queues_.end() || !may_start(out, *found)) return false;
-  if (assign_probe(*found, out)) return true;
   const bool has_ordinary = found->second.waiting.next(Backlog::Kind::kFresh, Backlog::Kind::kRetry).task != nullptr;
   Choice best;
   LeaseId best_lease;
@@ -273,7 +248,7 @@ bool Queues::assign_next(const std::string& name, Command& out) {
       best_lease = lease;
     }
     if (best.task != nullptr && (best.reluctance == 0 || ++sought > kBetterConsumersSoughtMax)) break;
-    if (choice.task != nullptr || found->second.failures.is_set_aside(who(lease))) continue;
+    if (choice.task != nullptr || found->second.failures.is_set_aside(out.now, who(lease))) continue;
     passed_over_queues_.insert(name);
     if (!has_ordinary) break;
   }
@@ -352,6 +327,10 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
     if (consumer.record.once) out.builder.erase_record(record);
   }
   out.builder.put(key, consumer.record.worker, lease);
+  if (choice.is_probe) {
+    REACHED(queue_worker_probed);
+    queue.failures.on_probe(out.now, lease);
+  }
   if (RateLimit* const rate = delivery_rate_of(out.view, name); rate != nullptr && found) {
     // A larger value is not sent with its task.
     if (found->value.size() <= kTaskBytesMax) rate->pay(out.now, found->value.size());

@@ -58,7 +58,7 @@ Backlog::Next Backlog::next(Kind first, Kind last) const {
   return best;
 }
 
-const Backlog::Task* Backlog::longest_ready_retry() const {
+const Backlog::Task* Backlog::least_tried_retry() const {
   // A key at its limit can have any number of retries.
   size_t looks_left = 64;
   for (auto at = retries_.begin(); at != retries_.end() && looks_left > 0; ++at, --looks_left) {
@@ -89,7 +89,7 @@ void Backlog::add(Task task, Kind kind, uint32_t runs_among_max, Revision postpo
     task.created = postponed_[task.name] = postponed_at;
   }
   const Task& added = std::get<Task>(*line.waiting.emplace_hint(line.waiting.end(), kind, std::move(task)));
-  if (kind == Kind::kRetry) retries_[{added.ready_at, added.created, added.name}] = &added;
+  if (kind == Kind::kRetry) retries_[added.retry_order()] = &added;
   ++size_;
   ++ready_counts_[added.ready_at];
   if (runs_among_max > 0) suspects_[added] = runs_among_max;
@@ -98,7 +98,7 @@ void Backlog::add(Task task, Kind kind, uint32_t runs_among_max, Revision postpo
 
 void Backlog::erase_waiting(Line& line, Waiting::const_iterator task) {
   const auto& [kind, erased] = *task;
-  if (kind == Kind::kRetry) retries_.erase({erased.ready_at, erased.created, erased.name});
+  if (kind == Kind::kRetry) retries_.erase(erased.retry_order());
   suspects_.erase(erased);
   postponed_.erase(erased.name);
   const auto count = ready_counts_.find(erased.ready_at);

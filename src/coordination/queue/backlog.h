@@ -29,10 +29,13 @@ class StateCheck;
 
 class Backlog {
  public:
+  using RetryOrder = std::tuple<uint32_t, Instant, Revision, std::string_view>;
   struct Task {
     Revision created;
     std::string name;
     Instant ready_at{};  // since when it could start; no part of its identity
+    uint32_t attempts = 0;  // the failed ones; no part of its identity either
+    [[nodiscard]] RetryOrder retry_order() const { return {attempts, ready_at, created, name}; }
     friend std::strong_ordering operator<=>(const Task& a, const Task& b) {
       return std::tie(a.created, a.name) <=> std::tie(b.created, b.name);
     }
@@ -71,8 +74,8 @@ class Backlog {
   };
   // Returns the task whose turn it is, among the kinds from `first` to `last`.
   [[nodiscard]] Next next(Kind first, Kind last) const;
-  // Returns the retry that has been ready longest, so that an old task which always fails keeps no other from its turn.
-  [[nodiscard]] const Task* longest_ready_retry() const;
+  // Returns the retry with the fewest attempts that has been ready longest, so that a bad task blocks no other.
+  [[nodiscard]] const Task* least_tried_retry() const;
   [[nodiscard]] bool has_next() const;
   [[nodiscard]] uint32_t runs_among_max_of(const Task& task) const;
 
@@ -128,8 +131,7 @@ class Backlog {
   std::array<Turns, kKindCount> turns_;
   std::map<Instant, size_t> ready_counts_;  // the waiting tasks, by their ready_at
   std::map<Task, uint32_t> suspects_;       // with their runs_among_max
-  std::map<std::tuple<Instant, Revision, std::string_view>, const Task*>
-      retries_;                                // by ready_at; they point into lines_
+  std::map<RetryOrder, const Task*> retries_;  // they point into lines_
   std::map<std::string, Revision> postponed_;  // the revisions that these tasks have in place of `created`
   size_t size_ = 0;
   uint64_t start_count_ = 0;

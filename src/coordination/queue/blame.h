@@ -23,15 +23,14 @@ inline constexpr uint32_t kHarmlessLossesMax = 5;
 struct TaskLoss {
   Revision token;
   uint32_t tasks = 0;        // how many tasks the worker had, including this one
-  bool is_spared = false;    // the worker was set aside
   bool has_counter = false;  // the feature level allows TaskRecord::losses_in_company
-  [[nodiscard]] bool costs_attempt() const { return tasks == 1 && !is_spared; }
+  [[nodiscard]] bool costs_attempt() const { return tasks == 1; }
 };
 
 [[nodiscard]] inline TaskRecord record_after_loss(TaskRecord record, const TaskLoss& loss) {
   record.is_postponed = false;
-  if (loss.tasks == 1) {
-    if (loss.costs_attempt()) ++record.attempts;
+  if (loss.costs_attempt()) {
+    ++record.attempts;
     record.error = kWorkerLostError;
   } else if (loss.has_counter && record.runs_among_max == 0 && record.losses_in_company < kHarmlessLossesMax) {
     ++record.losses_in_company;

@@ -51,7 +51,7 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   out.set_later(static_cast<int64_t>(summary->delayed));
   out.set_workers(static_cast<int64_t>(summary->workers));
   out.set_workers_without_permission(static_cast<int64_t>(summary->workers_without_permission));
-  add_troubles(queues.workers_set_aside(name), troubles_max, *out.mutable_set_aside());
+  add_troubles(queues.workers_set_aside(now, name), troubles_max, *out.mutable_set_aside());
   out.set_oldest_ms(to_milliseconds(summary->longest_wait(now)));
   const std::string owned = ownership_key(name, summary->longest_running_task);
   const auto owner = summary->longest_running_task.empty() ? std::nullopt : view.get(owned);

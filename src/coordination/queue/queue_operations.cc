@@ -262,14 +262,10 @@ void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::Key
   const keyspace::Namespace* const space = view.namespaces().of_name(name.queue);
   const bool is_closed = space != nullptr && (space->is_closed || space->move.blocks_writes());
   const bool is_own_fault = !failed.was_refused() && (failed.do_not_retry() || !(is_quota_full || is_closed));
-  const std::optional<keyspace::KeyValue> owner = view.get(ownership_key(name.queue, name.task));
-  const bool is_spared = owner && !failed.do_not_retry() &&
-                         queues_.spares_tasks_of(failed.queue(), {owner->lease, std::string(owner->value)});
-  const bool is_counted = is_own_fault && !is_spared;
   // The worker has survived the task, so that is no suspect any more.
-  const TaskRecord record{.attempts = task_record(view, name.queue, task).attempts + (is_counted ? 1 : 0),
+  const TaskRecord record{.attempts = task_record(view, name.queue, task).attempts + (is_own_fault ? 1 : 0),
                           .error = failed.error()};
-  const bool is_last = is_counted && (failed.do_not_retry() || record.attempts >= attempts_max_of(settings));
+  const bool is_last = is_own_fault && (failed.do_not_retry() || record.attempts >= attempts_max_of(settings));
   if (is_last && add_dead_letter(view, level, name.queue, task, failed.error(), command))
     return add_end_of_run(backend_, name, v1::LastRun::DEAD, command);
 

@@ -123,7 +123,7 @@ void QueuePrimitive::add_metrics(const keyspace::Store& store, Instant now, std:
   add("worker_failures", "Attempts that a worker which is set aside has failed in a row.",
       [](const std::string& /*queue*/, const Summary& /*standing*/) {});
   queues_.for_each([&](const std::string& queue, const Summary&) {
-    add_trouble_metrics(queues_.workers_set_aside(queue),
+    add_trouble_metrics(queues_.workers_set_aside(now, queue),
                         fmt::format("conclave_queue_worker_failures{{queue=\"{}\"", escape_label(queue)), out);
   });
   add("paused", "Whether a queue is paused.", [&](const std::string& queue, const Summary& standing) {

@@ -65,7 +65,6 @@ uint64_t retry_delay_ms_of(const v1::QueueSettings& settings, uint32_t failure, 
   const uint64_t first = settings.has_backoff_ms() ? settings.backoff_ms() : std::min(kBackoffMsDefault, longest);
   // A delay has at most 32 bits, so this shift cannot overflow.
   const uint64_t doubled = std::min(first << (std::clamp<uint32_t>(failure, 1, 33) - 1), longest);
-  if (!settings.has_attempts() && !settings.has_backoff_ms() && !settings.has_backoff_max_ms()) return doubled;
   // Tasks that failed together must not return together, not even once they have reached the longest delay.
   const uint64_t low = std::max(first, std::min(doubled, longest - longest / 5));
   const uint64_t high = std::min(longest, low + low / 4);

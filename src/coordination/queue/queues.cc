@@ -76,8 +76,7 @@ void Queues::on_event(Instant now, const keyspace::Version& event, bool expired)
     REACHED(queue_task_lost);
     const std::string worker(before->value());
     const WorkerFailures::Who lost{LeaseId(before->lease()), worker};
-    TaskLoss& loss = found->second.losses[changed.task] = {.token = Revision(before->create),
-                                                           .is_spared = spares_tasks_of(found->first, lost)};
+    TaskLoss& loss = found->second.losses[changed.task] = {.token = Revision(before->create)};
     losses_in_entry_[lost.lease].push_back(&loss);
     found->second.failures.on_crash(now, lost, changed.task);
   }
@@ -249,13 +248,6 @@ v1::QueueSettings Queues::settings_of(const keyspace::View& view, ByteView queue
   return is_parsed ? known->second.settings : decode_queue_settings(declared->value);
 }
 
-// With one attempt, its user wants no task to run twice.
-bool Queues::spares_tasks_of(const std::string& queue, WorkerFailures::Who worker) const {
-  const auto found = queues_.find(queue);
-  return found != queues_.end() && attempts_max_of(found->second.settings) > 1 &&
-         found->second.failures.spares_work(changed_at_, worker);
-}
-
 // ---- Tasks ----
 
 std::optional<TaskRecord> Queues::record_with_loss(const keyspace::View& view, const QueueMap::value_type& entry,
@@ -307,6 +299,7 @@ void Queues::refresh_task(const keyspace::View& view, const PendingChange& chang
     listed.ready_at =
         later != queue.ready_later.end() ? later->second : changed_at_ - age_of(changed_at_, task->create);
     const std::optional<TaskRecord> record = record_with_loss(view, *found, *task);
+    listed.attempts = record ? record->attempts : 0;
     queue.waiting.add(std::move(listed), kind_of_task(record), record ? enforced_runs_among_max(*record) : 0,
                       record && record->is_postponed ? record->as_of : Revision());
   }
@@ -355,7 +348,7 @@ void Queues::count_outcome(const keyspace::View& view, QueueMap::value_type& ent
   const bool is_over = !task || task->mod > running.token;
   bool has_failed = is_over && running.is_buried;
   if (!is_over && written_at(view, task_record_key(entry.first, name)) > running.seen_at && view.lease(running.lease)) {
-    // The record does not tell a spared failure from a refusal, and after either the worker had better rest.
+    // A server of release 0.5 charges no attempt for the failure of a worker that is set aside.
     const TaskRecord record = task_record(view, entry.first, *task);
     has_failed = !record.is_postponed && (record.attempts > running.attempts || failures.is_set_aside(worker));
   }
@@ -466,9 +459,13 @@ std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
   return out;
 }
 
-WorkerTroubles Queues::workers_set_aside(const std::string& queue) const {
+WorkerTroubles Queues::workers_set_aside(Instant now, const std::string& queue) const {
   const auto found = queues_.find(queue);
-  return found == queues_.end() ? WorkerTroubles() : found->second.failures.workers_set_aside();
+  if (found == queues_.end()) return {};
+  const WorkerFailures& failures = found->second.failures;
+  WorkerTroubles troubles = failures.workers_set_aside();
+  std::erase_if(troubles, [&](const auto& each) { return now >= failures.lapses_at(who(LeaseId(each.session()))); });
+  return troubles;
 }
 
 void Queues::for_each(const std::function<void(const std::string& queue, const Summary& summary)>& visit) const {

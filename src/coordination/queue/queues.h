@@ -71,8 +71,6 @@ class Queues {
   void work(Instant now, const keyspace::View& view, size_t keys_max);
   // Returns the settings in the view, which are parsed only if the index does not have them.
   [[nodiscard]] v1::QueueSettings settings_of(const keyspace::View& view, ByteView queue) const;
-  // Returns whether a failure of that worker would cost the task no attempt.
-  [[nodiscard]] bool spares_tasks_of(const std::string& queue, WorkerFailures::Who worker) const;
 
   // ---- The leader's decisions ----
   void set_leader_term(Term term);
@@ -117,7 +115,7 @@ class Queues {
     std::string_view message;
   };
   [[nodiscard]] WaitReason wait_reason(Instant now, const keyspace::View& view, const std::string& name) const;
-  [[nodiscard]] WorkerTroubles workers_set_aside(const std::string& queue) const;
+  [[nodiscard]] WorkerTroubles workers_set_aside(Instant now, const std::string& queue) const;
   [[nodiscard]] Duration age_of(Instant now, Revision revision) const { return revision_times_.age_of(now, revision); }
   void check_state(StateCheck& check) const;
 
@@ -205,6 +203,7 @@ class Queues {
     const Task* task = nullptr;
     // Zero unless the consumer should get the task only if no other can. The lowest one is preferred.
     uint32_t reluctance = 0;
+    bool is_probe = false;
   };
   [[nodiscard]] bool may_propose() const {
     return leader_term_ != Term() && knows_all_owners_ && pacer_.may_propose() && pending_changes_.empty();
@@ -221,8 +220,6 @@ class Queues {
   // Returns null unless the queue's namespace has a read rate.
   [[nodiscard]] RateLimit* delivery_rate_of(const keyspace::View& view, const std::string& queue);
   [[nodiscard]] Choice choose_for_set_aside(LeaseId lease, QueueMap::value_type& entry, const Command& out);
-  // Returns whether it has assigned a task, or held its line.
-  [[nodiscard]] bool assign_probe(QueueMap::value_type& entry, Command& out);
   [[nodiscard]] Choice choose_task(LeaseId lease, Command& out);
   // Assigns one task, or holds its line. Returns false if the queue has none that an available consumer can start.
   [[nodiscard]] bool assign_next(const std::string& name, Command& out);

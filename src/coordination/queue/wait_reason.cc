@@ -37,8 +37,8 @@ Queues::WaitReason Queues::wait_reason(Instant now, const keyspace::View& view, 
   };
   if (std::ranges::any_of(with_places, makes_room_for_suspect))
     return {"CRASHES", "tasks that were lost with many workers run in smaller groups, to find the one that crashes"};
-  if (std::ranges::all_of(with_places, [&](LeaseId lease) { return queue.failures.is_set_aside(who(lease)); }))
-    return {"SET_ASIDE", "the workers with free places are set aside, and rest for up to a minute after a failure"};
+  if (std::ranges::all_of(with_places, [&](LeaseId lease) { return queue.failures.is_set_aside(now, who(lease)); }))
+    return {"SET_ASIDE", "the workers with free places are set aside, so a retry waits up to a minute after their latest failure, and a last one ten"};
   // Only the leader knows the last two causes, so other servers see just that the next task is not assigned.
   if (next != nullptr && now < next->ready_at + std::chrono::seconds(1)) return {};
   const keyspace::Namespace* const space = view.namespaces().of_name(name);

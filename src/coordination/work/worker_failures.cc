@@ -10,8 +10,10 @@ namespace {
 constexpr uint32_t kFailuresToSetAside = 3;
 constexpr Duration kRestMin = std::chrono::seconds(1);
 constexpr Duration kRestMax = std::chrono::minutes(1);
-// Work that nobody can do must end some time, even if the only sound worker has gone for good.
-constexpr Duration kSparingTimeMax = std::chrono::days(1);
+constexpr int kRestsPerProbe = 10;
+constexpr int kRestsToLapse = 20;
+// A sound worker that has been gone for longer is not just restarting.
+constexpr Duration kSoundWorkerAgeMax = std::chrono::minutes(10);
 // This outlasts a supervisor's longest back-off.
 constexpr Duration kInheritanceTimeMax = std::chrono::minutes(30);
 constexpr size_t kFailingNamesMax = 4096;
@@ -55,9 +57,6 @@ void WorkerFailures::remove_worker(Instant now, LeaseId lease) {
   const auto found = workers_.find(lease);
   if (found == workers_.end()) return;
   Worker& worker = found->second;
-  // If its probe has killed it, a successor comes before the session expires, and must not get another probe at once.
-  if (const auto named = by_name_.find(worker.name); named != by_name_.end())
-    named->second.probed_at = std::max(named->second.probed_at, worker.streak.probed_at);
   set_worker(now, {lease, worker.name}, false);
   update(lease, worker, false, {});
   unproven_.erase({worker.name, lease});
@@ -86,7 +85,6 @@ void WorkerFailures::on_crash(Instant now, Who who, const std::string& work) {
 
 void WorkerFailures::on_success(Instant at, Who who) {
   note_sound_worker(at);
-  succeeded_at_ = std::max(succeeded_at_, at);
   by_name_.erase(who.name);
   const auto found = workers_.find(who.lease);
   if (found == workers_.end()) return;
@@ -122,7 +120,8 @@ void WorkerFailures::set_recorded_streak(Instant now, LeaseId lease, const Failu
 void WorkerFailures::update(LeaseId lease, Worker& worker, bool is_active, const Streak& streak) {
   const bool was_failing = failing_.contains(lease);
   const bool is_failing = streak.count >= kFailuresToSetAside;
-  if (was_failing != is_failing) changed_.insert(lease);
+  const bool has_other_evidence = was_another_sound_during(streak) != was_another_sound_during(worker.streak);
+  if (was_failing != is_failing || (is_failing && has_other_evidence)) changed_.insert(lease);
   const size_t sound_before = sound_names_.size();
   if (is_active && !is_failing) ++sound_names_[worker.name];
   if (worker.is_active && !was_failing && --sound_names_.at(worker.name) == 0) sound_names_.erase(worker.name);
@@ -150,7 +149,7 @@ void WorkerFailures::remember(const std::string& name, const Streak& streak) {
 }
 
 void WorkerFailures::note_sound_worker(Instant at) {
-  const auto is_news_about = [this](LeaseId lease) { return workers_.at(lease).streak.first_at >= sound_at_; };
+  const auto is_news_about = [this](LeaseId lease) { return !was_another_sound_during(workers_.at(lease).streak); };
   // Beside two sound names, every failing worker is set aside already.
   if (sound_names_.size() < 2) std::ranges::copy_if(failing_, std::inserter(changed_, changed_.end()), is_news_about);
   sound_at_ = std::max(sound_at_, at);
@@ -168,11 +167,16 @@ const WorkerFailures::Streak& WorkerFailures::streak_of(Who who) const {
 bool WorkerFailures::is_set_aside(Who who) const {
   const Streak& streak = streak_of(who);
   return streak.count >= kFailuresToSetAside &&
-         (sound_names_.size() > sound_names_.count(who.name) || sound_at_ > streak.first_at);
+         (sound_names_.size() > sound_names_.count(who.name) || was_another_sound_during(streak));
 }
 
-bool WorkerFailures::spares_work(Instant now, Who who) const {
-  return is_set_aside(who) && now < std::max(succeeded_at_, streak_of(who).first_at) + kSparingTimeMax;
+bool WorkerFailures::was_another_sound_during(const Streak& streak) const {
+  return sound_at_ > streak.first_at && sound_at_ + kSoundWorkerAgeMax >= streak.last_at;
+}
+
+Instant WorkerFailures::lapses_at(Who who) const {
+  const Streak& streak = streak_of(who);
+  return streak.last_at + kRestsToLapse * streak.rest();
 }
 
 Instant WorkerFailures::rested_at(LeaseId lease) const {
@@ -180,9 +184,16 @@ Instant WorkerFailures::rested_at(LeaseId lease) const {
   return streak.last_at + streak.rest();
 }
 
-Instant WorkerFailures::next_probe_at(LeaseId lease, int rests) const {
+Instant WorkerFailures::next_probe_at(LeaseId lease) const {
   const Streak& streak = workers_.at(lease).streak;
-  return std::max(streak.last_at, streak.probed_at) + rests * streak.rest();
+  return std::max(streak.last_at, streak.probed_at) + kRestsPerProbe * streak.rest();
+}
+
+void WorkerFailures::on_probe(Instant now, LeaseId lease) {
+  Worker& worker = workers_.at(lease);
+  worker.streak.probed_at = now;
+  // If the probe kills it, a successor comes before the session expires, and must not get another probe at once.
+  if (const auto named = by_name_.find(worker.name); named != by_name_.end()) named->second.probed_at = now;
 }
 
 // ---- Reporting ----

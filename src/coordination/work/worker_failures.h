@@ -1,11 +1,14 @@
 // The rule for the failing workers of one pool or queue.
 //
-// 1. A worker is *set aside* after three failures in a row, if there is a reason to think that others do better: an
-//    active worker of another name has fewer, or one has succeeded or left without failures since the first.
-// 2. It is then the last choice. It takes what nobody else has room for: fresh work at once, and failed work after a
-//    *rest*, which follows its latest failure and lasts a quarter of the time for which it has been failing.
-// 3. Its failures are not charged to the work, until nobody has succeeded for a day.
-// 4. One success clears it. So once it has rested, it gets a *probe* even if others have room.
+// 1. Every failure of a task costs it an attempt. Evidence against a worker decides only where and when work goes.
+// 2. A worker is *set aside* after three failures in a row, if there is a reason to think that others do better: an
+//    active worker of another name has fewer, or one has succeeded or left without failures since the first, and at
+//    most ten minutes before the latest.
+// 3. After each failure it *rests* for a quarter of the time for which it has been failing. Meanwhile it gets only
+//    fresh work that nobody else has room for.
+// 4. Once rested, it is an equal for fresh tasks and the last choice for failed work. A *probe* comes ten rests after
+//    its latest failure or probe: in a queue a task's last retry, and in a pool an item for which others have room.
+// 5. One success clears it. In a queue, twenty rests without a failure make it ordinary until the next one.
 //
 // Every server counts from the entries that it applies. The counts only steer work, and no rule of safety depends on
 // them.
@@ -49,12 +52,13 @@ class WorkerFailures {
   // ---- Deciding ----
   [[nodiscard]] uint32_t count_of(Who who) const { return streak_of(who).count; }
   [[nodiscard]] bool is_set_aside(Who who) const;
-  // Returns whether a failure of the worker would now cost its work nothing.
-  [[nodiscard]] bool spares_work(Instant now, Who who) const;
+  // For queues, in which the evidence lapses.
+  [[nodiscard]] bool is_set_aside(Instant now, Who who) const { return is_set_aside(who) && now < lapses_at(who); }
+  [[nodiscard]] Instant lapses_at(Who who) const;
   // These three are for a registered worker that is set aside.
   [[nodiscard]] Instant rested_at(LeaseId lease) const;
-  [[nodiscard]] Instant next_probe_at(LeaseId lease, int rests) const;
-  void on_probe(Instant now, LeaseId lease) { workers_.at(lease).streak.probed_at = now; }
+  [[nodiscard]] Instant next_probe_at(LeaseId lease) const;
+  void on_probe(Instant now, LeaseId lease);
 
   // ---- Reporting ----
   // These two return the registered sessions with three failures or more, whether they are set aside or not.
@@ -80,6 +84,7 @@ class WorkerFailures {
   };
 
   [[nodiscard]] const Streak& streak_of(Who who) const;
+  [[nodiscard]] bool was_another_sound_during(const Streak& streak) const;
   // Changes a worker, and keeps failing_ and sound_names_ in step.
   void update(LeaseId lease, Worker& worker, bool is_active, const Streak& streak);
   void remember(const std::string& name, const Streak& streak);
@@ -91,7 +96,6 @@ class WorkerFailures {
   std::set<std::pair<std::string, LeaseId>> unproven_;      // the sessions without a success, by name
   std::map<std::string, size_t, std::less<>> sound_names_;  // counts the active sessions that are not failing
   Instant sound_at_ = Instant::min();                       // when a worker last succeeded, or left without failures
-  Instant succeeded_at_ = Instant::min();
   std::set<LeaseId> changed_;
 };
 
