@@ -14,6 +14,7 @@
 #include "coordination/testing/etcd_writes.h"
 #include "coordination/testing/fake_backend.h"
 #include "coordination/work/balance_records.h"
+#include "coordination/work/declaration.h"
 #include "coordination/work/failure_streak.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
@@ -49,6 +50,7 @@ void check_records(ByteView bytes) {
   check_record<ReleaseRecord>(bytes);
   check_record<WeightRecord>(bytes);
   check_record<BalanceRecord>(bytes);
+  check_record<Declaration>(bytes);
   check_record<FailureStreak>(bytes);
   if (const auto timer = decode_timer(bytes)) require(decode_timer(encode(*timer)) == timer);
   if (const auto reading = decode_clock(bytes)) require(decode_clock(encode_clock(*reading)) == reading);

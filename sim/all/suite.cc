@@ -82,7 +82,7 @@ class Mixture {
     knobs.fills_quota = has_nemesis && knobs.queues > 0 && takes("quota", 75);
     if (has_nemesis && knobs.membership_per_thousand == 0 && takes("upgrade", 50)) {
       knobs.rolling_upgrade_after = random_.between(std::chrono::seconds(5), Duration(std::chrono::seconds(15)));
-      if (random_.coin()) knobs.old_feature_level = node::kFeatureLevelMax - 1;
+      if (random_.coin()) knobs.old_feature_level = kFeatureLevelMax - 1;
     }
     if (takes("schedules", 60)) add_schedules(knobs, is_fault_free);
     // The teams need room, and they need access control to stay on, which the operator of the rules switches off.

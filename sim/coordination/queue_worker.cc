@@ -187,7 +187,7 @@ void QueueWorker::finish_task(const Task& task) {
     request.mutable_give_back()->set_pool(task.queue);
     request.mutable_give_back()->set_item(task.item.name);
     request.mutable_give_back()->set_token(task.item.token);
-  } else if (draw == 4 && !is_cooperative_ && checks_.history.feature_level() >= coordination::kWorkersFeatureLevel) {
+  } else if (draw == 4 && !is_cooperative_ && checks_.history.feature_level() >= kWorkersFeatureLevel) {
     request.mutable_postpone()->set_queue(task.queue);
     request.mutable_postpone()->set_task(task.item.name);
     request.mutable_postpone()->set_token(task.item.token);

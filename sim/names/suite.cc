@@ -131,7 +131,7 @@ class NestedNames final : public Workload {
   void overwrite_claim(const NameHolder& victim) {
     const size_t node = cluster_.pick_server();
     if (!victim.is_working() || cluster_.service(node) == nullptr ||
-        cluster_.server(node)->replica()->feature_level() < node::kFeatureLevelMax)
+        cluster_.server(node)->replica()->feature_level() < kFeatureLevelMax)
       return;
     etcdserverpb::PutRequest request;
     request.set_key(coordination::claim_key(victim.role.name, LeaseId(victim.lease)));
@@ -192,7 +192,7 @@ RunResult run_names(RunContext& context) {
   knobs.replica.snapshot_threshold_bytes = uint64_t{128} << 10;
   knobs.workloads.push_back(workload<NestedNames>(context.setting("force-release", 0) != 0));
   if (context.seed % 3 == 0) {
-    knobs.old_feature_level = node::kFeatureLevelMax - 1;
+    knobs.old_feature_level = kFeatureLevelMax - 1;
     knobs.rolling_upgrade_after = context.time / 2;
   }
   return run_workloads(context, parameters, knobs, std::nullopt);

@@ -213,7 +213,7 @@ void NodeServer::start_replica(node::RecoveredReplica found) {
   options.raft.group = kNodeGroupId;
   options.raft.self = member_id_of(node_);
   options.raft.boot = boot_;
-  options.feature_level_max = boot_.value() >= knobs_.upgrade_at_boot ? node::kFeatureLevelMax : 1;
+  options.feature_level_max = boot_.value() >= knobs_.upgrade_at_boot ? kFeatureLevelMax : 1;
   if (world_.now() < Scheduler::kStartTime + knobs_.rolling_upgrade_after && !knobs_.is_spare[node_]) {
     options.feature_level_max = knobs_.old_feature_level;
   }

@@ -56,7 +56,7 @@ uint64_t SchedulesCheck::runs_of(const std::string& name) const {
 
 void SchedulesCheck::on_command(const NodeCheck::AppliedCommand& command) {
   is_leaders_command_ = command.header.term != Term();
-  tracks_runs_ = command.feature_level >= coordination::kRunsFeatureLevel;
+  tracks_runs_ = command.feature_level >= kRunsFeatureLevel;
   if (is_leaders_command_) proposer_ = machine_of(command.header.origin);
   for (const NodeCheck::RecordChange& record : command.records) {
     if (!record.key.starts_with(coordination::kScheduleRecordPrefix)) continue;

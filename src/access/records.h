@@ -9,12 +9,10 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/feature_levels.h"
 #include "keyspace/common/requests.h"
 
 namespace conclave::access {
-
-// From this feature level on, every server checks access (node/common/features.h).
-inline constexpr uint64_t kAccessFeatureLevel = 5;
 
 inline constexpr size_t kUsersMax = 10'000;
 inline constexpr size_t kRolesMax = 10'000;
@@ -37,7 +35,6 @@ inline constexpr uint64_t kMonitorRoleId = UINT64_MAX;
 // A role that may download snapshots, and is built in like that one. Older servers do not know its id.
 inline constexpr std::string_view kBackup = "backup";
 inline constexpr uint64_t kBackupRoleId = UINT64_MAX - 1;
-inline constexpr uint64_t kBackupRoleFeatureLevel = 8;
 
 // User ids are random, so that a token never matches another user, even after a restore. Zero means no user.
 using UserId = uint64_t;

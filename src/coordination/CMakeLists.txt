@@ -16,7 +16,7 @@ conclave_library(conclave_coordination
     schedule/firing.cc schedule/schedule_calls.cc schedule/schedule_description.cc schedule/schedule_records.cc schedule/schedules.cc
     pool/failures.cc pool/placement.cc pool/pool_upkeep.cc pool/tune_call.cc work/worker_failures.cc work/balance_records.cc
     work/failure_streak.cc schedule/runs.cc claims/claim_level.cc inspection/break_call.cc work/away_marks.cc queue/wait_reason.cc
-    work/large_entry.cc queue/pass_calls.cc inspection/team_sessions.cc
+    work/large_entry.cc queue/pass_calls.cc inspection/team_sessions.cc work/declaration.cc
   DEPENDS conclave_access conclave_base conclave_calendar conclave_keyspace conclave_proto
   PRIVATE_NAMES kFormatVersion kRetryDelay)
 

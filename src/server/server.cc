@@ -656,7 +656,7 @@ void ServerProcess::on_unsupported_feature_level(uint64_t level) {
             "this build does not know the cluster's feature level; exiting. Start this server with the version that "
             "the others run",
             {{"level", level == 0 ? "unknown" : fmt::format("{}", level)},
-             {"known", fmt::format("{}", node::kFeatureLevelMax)}});
+             {"known", fmt::format("{}", kFeatureLevelMax)}});
   log_flush();
   std::_Exit(kOutdatedExitCode);
 }

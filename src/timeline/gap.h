@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/feature_levels.h"
 
 namespace conclave::timeline {
 
@@ -34,8 +35,6 @@ struct Mark {
 
 // The numbers are part of the file format.
 enum class GapCause : uint8_t { kNotRecorded, kAge, kSize, kDisk, kDamage, kBehind, kOff, kFlood };
-// Older builds cannot read a file or an answer that has kFlood, so below this level such a gap has the cause kSize.
-inline constexpr uint64_t kFloodGapFeatureLevel = 9;
 [[nodiscard]] std::string_view to_string(GapCause cause);
 
 // The records that ended in these entries may be missing. The times also include the start of each such record.

@@ -828,7 +828,7 @@ void Recorder::count(ByteView task, Cause cause, std::optional<Duration> ran) {
 
 // These go to the stream of the grants, so that a busy queue does not push out the past of a nightly job.
 void Recorder::write_schedule_event(const ScheduleEvent& event) {
-  if (options_.feature_level() < coordination::kRunsFeatureLevel) return;
+  if (options_.feature_level() < kRunsFeatureLevel) return;
   const std::string by = is_operators_call() ? author() : "";
   write_event(stream_of(id_of(keyspace_->namespaces().of_name(event.schedule)).value(), false),
               {.kind = Kind::kSchedule,

@@ -29,7 +29,7 @@ TEST(Frozen, EachLevelHasItsGoldenFilesAndTheCommitThatWroteThem) {
     EXPECT_TRUE(std::filesystem::is_directory(fmt::format("golden/{}", level))) << line;
     ++next;
   }
-  EXPECT_EQ(next, node::kFeatureLevelMax + 1);
+  EXPECT_EQ(next, kFeatureLevelMax + 1);
 }
 
 TEST(Frozen, TextSaysTheBytes) {

@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "coordination/work/balance_records.h"
+#include "coordination/work/declaration.h"
 #include "coordination/work/failure_streak.h"
 #include "coordination/work/pool_records.h"
 #include "tests/compat/golden.h"
@@ -79,6 +80,16 @@ TEST(Pools, WeightsAndStreaksThatWereWrittenAreRead) {
   expect_read("weight", kWeight);
   expect_read("balance", kPace);
   expect_read("failing", kStreak);
+}
+
+TEST(Pools, ADeclarationIsWrittenAndReadAsItWas) {
+  v1::UpdatePool settings;
+  settings.set_rejoin_ms(30'000);
+  const coordination::Declaration declaration{.session = SessionId(0x7e57), .settings = settings.SerializeAsString()};
+  expect_golden_text("11/pools.txt", "The record of a service's declaration: docs/internals/coordination.md",
+                     {{"declared-key", coordination::declared_record_key("orders")}, {"declared", encode(declaration)}});
+  coordination::Declaration read;
+  EXPECT_TRUE(decode(read_golden_text("11/pools.txt").at("declared"), read) && read == declaration);
 }
 
 }  // namespace

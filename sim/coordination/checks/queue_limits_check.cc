@@ -137,7 +137,7 @@ std::string QueueLimitsCheck::describe_pending_assignment() const {
       if (std::ranges::count(consumer.queues, name.first) == 0 || is_held_back(name, history_.tasks().at(name)))
         continue;
       // Before level 10, a last attempt waits for a worker that is not set aside.
-      if (history_.feature_level() < coordination::kWorkersFeatureLevel && may_pass_over(lease, name)) continue;
+      if (history_.feature_level() < kWorkersFeatureLevel && may_pass_over(lease, name)) continue;
       return fmt::format("{} of {} waits, and session {:x} has room", name.second, name.first, lease.value());
     }
   }

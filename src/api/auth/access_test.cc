@@ -357,7 +357,7 @@ TEST_F(AccessTest, TheAuditTrailNamesChangesAndRefusalsButNoSecrets) {
 }
 
 TEST(AccessLevel, NoUserIsAddedWhileAServerWouldNotCheck) {
-  testing::Cluster cluster({.replica = {.feature_level_max = access::kAccessFeatureLevel - 1}});
+  testing::Cluster cluster({.replica = {.feature_level_max = kAccessFeatureLevel - 1}});
   cluster.elect();
   const auto added =
       cluster.call("/etcdserverpb.Auth/UserAdd", testing::encode_request("/etcdserverpb.Auth/UserAdd", "name: 'u'"));

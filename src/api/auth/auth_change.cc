@@ -25,7 +25,7 @@ using keyspace::ErrorId;
 class AuthChangeCall : public RulesChangeCall {
  public:
   AuthChangeCall(Context& context, net::ServerCall& wire, const Method& method)
-      : RulesChangeCall(context, wire, method, access::kAccessFeatureLevel) {}
+      : RulesChangeCall(context, wire, method, kAccessFeatureLevel) {}
 
  protected:
   // Hashes the password in the background and then continues with the change.
@@ -61,7 +61,7 @@ class AuthChangeCall : public RulesChangeCall {
   }
   [[nodiscard]] ErrorId apply(Change& change, const pb::AuthUserGrantRoleRequest& request) {
     const bool is_backup = rules().role_id(request.role()) == access::kBackupRoleId;
-    set_feature_level(is_backup ? access::kBackupRoleFeatureLevel : access::kAccessFeatureLevel);
+    set_feature_level(is_backup ? kBackupRoleFeatureLevel : kAccessFeatureLevel);
     return change.grant_role(request.user(), request.role());
   }
   [[nodiscard]] ErrorId apply(Change& change, const pb::AuthUserRevokeRoleRequest& request) {
@@ -92,7 +92,7 @@ class AuthChangeCall : public RulesChangeCall {
   }
   void succeed() final { answer(method().is_native() ? std::string() : context().response()); }
   void fail_for_feature_level() final {
-    if (feature_level() != access::kBackupRoleFeatureLevel) return fail(ErrorId::kNotCapable);
+    if (feature_level() != kBackupRoleFeatureLevel) return fail(ErrorId::kNotCapable);
     finish(status_of(native_error(keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
                                   "the role backup needs feature level 8: upgrade all servers and, if the level is "
                                   "held, run `conclave setting feature-level raise`")));

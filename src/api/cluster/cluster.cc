@@ -93,17 +93,17 @@ class SettingsCall final : public UnaryCall {
     if (request.settings().has_election_timeout_ms()) {
       if (timeout < node::kElectionTimeoutMin || timeout > node::kElectionTimeoutMax)
         return fail(GrpcCode::kInvalidArgument, "the election timeout must be from 100 ms to 10 s");
-      if (context().replica().feature_level() < node::kReplicasFeatureLevel)
+      if (context().replica().feature_level() < kReplicasFeatureLevel)
         return fail(GrpcCode::kFailedPrecondition,
-                    not_yet_text("the election timeout needs", node::kReplicasFeatureLevel));
+                    not_yet_text("the election timeout needs", kReplicasFeatureLevel));
       set_record(node::kElectionTimeoutSettingKey, timeout_text, command);
     }
     const std::string replace_after_text = std::to_string(request.settings().replace_after_ms());
     if (request.settings().has_replace_after_ms()) {
       if (!node::is_valid_replace_after(std::chrono::milliseconds(request.settings().replace_after_ms())))
         return fail(GrpcCode::kInvalidArgument, "replace-after must be from 5 s to 366 days, or 0 for never");
-      if (context().replica().feature_level() < node::kUpkeepFeatureLevel)
-        return fail(GrpcCode::kFailedPrecondition, not_yet_text("replace-after needs", node::kUpkeepFeatureLevel));
+      if (context().replica().feature_level() < kUpkeepFeatureLevel)
+        return fail(GrpcCode::kFailedPrecondition, not_yet_text("replace-after needs", kUpkeepFeatureLevel));
       set_record(node::kReplaceAfterSettingKey, replace_after_text, command);
     }
     if (command.operations.empty()) {
@@ -338,10 +338,10 @@ class MemberAdditionCall : public MembershipCall {
       fail(ErrorId::kPeerUrlExists);
     } else if (std::ranges::any_of(members, is_same)) {
       fail(ErrorId::kMemberExists);
-    } else if (replica_mark() == node::kSpareRecordValue && level < node::kUpkeepFeatureLevel) {
-      fail(GrpcCode::kFailedPrecondition, not_yet_text("spares need", node::kUpkeepFeatureLevel));
-    } else if (!replica_mark().empty() && level < node::kReplicasFeatureLevel) {
-      fail(GrpcCode::kFailedPrecondition, not_yet_text("replicas need", node::kReplicasFeatureLevel));
+    } else if (replica_mark() == node::kSpareRecordValue && level < kUpkeepFeatureLevel) {
+      fail(GrpcCode::kFailedPrecondition, not_yet_text("spares need", kUpkeepFeatureLevel));
+    } else if (!replica_mark().empty() && level < kReplicasFeatureLevel) {
+      fail(GrpcCode::kFailedPrecondition, not_yet_text("replicas need", kReplicasFeatureLevel));
     } else {
       write_record(member_, record_index_of(id()), {}, replica_mark());
     }

@@ -24,7 +24,28 @@ class ClusterStatusCall final : public UnaryCall {
     usage.set_revision(keyspace.revision().value());
     const RoleTracker& role = context().role();
     if (role.has_leader()) status.set_leader_for_ms(to_milliseconds(context().now() - role.leader_since()));
+    if (!check_caller().may_monitor()) hide_certificates_of_others(status);
     answer(status.SerializeAsString());
+  }
+  // A team must not learn the names of other teams' users.
+  void hide_certificates_of_others(v1::StatusResponse& status) {
+    const access::Rights* const caller = check_caller().rights();
+    std::vector<std::string> own;
+    for (v1::ServerStatus& server : *status.mutable_servers()) {
+      for (const v1::ClientCertificate& each : server.condition().client_certificates()) {
+        const access::Rights* const user = rules().rights(each.name());
+        if (user == nullptr || caller == nullptr) continue;
+        if (user == caller || (user->namespace_id.is_set() && user->namespace_id == caller->namespace_id))
+          own.push_back('\'' + each.name() + '\'');
+      }
+      if (server.has_condition()) server.mutable_condition()->clear_client_certificates();
+    }
+    const auto is_foreign = [&own](const v1::Finding& finding) {
+      return finding.name() == "client_certificate_ends" &&
+             std::ranges::none_of(own, [&](const std::string& name) { return finding.text().contains(name); });
+    };
+    auto& findings = *status.mutable_findings();
+    findings.erase(std::remove_if(findings.begin(), findings.end(), is_foreign), findings.end());
   }
   void on_closed() override {
     open_call_.reset();

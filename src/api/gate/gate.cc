@@ -132,7 +132,7 @@ Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& c
   Admission permit = permit_for(check.require_command(proposal.kind, proposal.canonical), proposal.retries);
   if (!permit) return permit;
   // This server may not know the lease yet. Older builds would ignore the caller, and so apply the command differently.
-  if (check.lease_keys() && node::feature_level(keyspace).value_or(0) >= keyspace::kLeaseOwnerCheckFeatureLevel)
+  if (check.lease_keys() && node::feature_level(keyspace).value_or(0) >= kLeaseOwnerCheckFeatureLevel)
     permit->lease_caller_ = check.namespace_id().is_set() ? check.namespace_id() : keyspace::kCallerInDefault;
   if (is_reserved(keyspace, proposal)) return std::unexpected(ErrorId::kReservedKeys);
   if (!accounts_.has_namespaces() && memory_.pressure() == MemoryPressure::kNone &&

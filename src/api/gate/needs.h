@@ -71,10 +71,6 @@ void read_write_below(access::Check& check, ByteView message) {
   check.require_read_write_below(field_of(kField, message));
 }
 template <auto kField>
-void read_lease(access::Check& check, ByteView message) {
-  check.require_read_lease(LeaseId(field_of(kField, message)));
-}
-template <auto kField>
 void write_lease(access::Check& check, ByteView message) {
   check.require_write_lease(LeaseId(field_of(kField, message)));
 }

@@ -66,7 +66,7 @@ template <class Request>
 class NamespaceChangeCall : public RulesChangeCall {
  public:
   NamespaceChangeCall(Context& context, net::ServerCall& wire, const Method& method)
-      : RulesChangeCall(context, wire, method, keyspace::kNamespacesFeatureLevel) {}
+      : RulesChangeCall(context, wire, method, kNamespacesFeatureLevel) {}
 
  protected:
   [[nodiscard]] const Request& request() const { return request_; }
@@ -97,7 +97,7 @@ class NamespaceChangeCall : public RulesChangeCall {
   }
   // Ends the call if the record has a limit that older servers could not read.
   [[nodiscard]] bool check_level_of(const keyspace::NamespaceRecord& record) {
-    if (record.limit(Limit::kSchedules) == 0 || context().replica().feature_level() >= keyspace::kSchedulesFeatureLevel)
+    if (record.limit(Limit::kSchedules) == 0 || context().replica().feature_level() >= kSchedulesFeatureLevel)
       return true;
     fail_with(native_error(GrpcCode::kFailedPrecondition, reason::kNotYet,
                            "the limit of schedules needs feature level 8: upgrade all servers and, if the level is "

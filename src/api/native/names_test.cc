@@ -18,7 +18,7 @@ using namespace std::chrono_literals;
 // Session 1 has a TTL of 5 s. Sessions 2 and 3 outlast every test.
 class NamesTest : public ::testing::Test {
  protected:
-  explicit NamesTest(uint64_t level = node::kFeatureLevelMax) : cluster({.replica = {.feature_level_max = level}}) {
+  explicit NamesTest(uint64_t level = kFeatureLevelMax) : cluster({.replica = {.feature_level_max = level}}) {
     cluster.elect();
     stream = std::make_unique<testing::SessionStream>(cluster);
     for (const int64_t session : {1, 2, 3})

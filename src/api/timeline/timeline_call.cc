@@ -124,7 +124,7 @@ int64_t start_of_schedule_records(const timeline::Answer& levels, uint64_t raise
     const timeline::Record record = timeline::decoded(bytes);
     uint64_t level = 0;
     std::from_chars(record.detail.data(), record.detail.data() + record.detail.size(), level);
-    if (level >= coordination::kRunsFeatureLevel) return had_lower_level ? record.end.latest_ms : 0;
+    if (level >= kRunsFeatureLevel) return had_lower_level ? record.end.latest_ms : 0;
     had_lower_level = true;
   }
   return since_ms;
@@ -339,7 +339,7 @@ class TimelineQueryCall final : public UnaryCall, public TimerTarget {
     const bool wants_schedules = (query_.kinds & set_of(Kind::kSchedule)) != 0;
     page.set_schedules_since_ms(wants_schedules ? context().wall_milliseconds() : 0);
     const keyspace::Record* const level = context().keyspace().system_record(node::kFeatureLevelRecordKey);
-    if (!wants_schedules || level == nullptr || context().replica().feature_level() < coordination::kRunsFeatureLevel)
+    if (!wants_schedules || level == nullptr || context().replica().feature_level() < kRunsFeatureLevel)
       return answer(page.SerializeAsString());
     own_request_ = timeline_.ask_own_store(
         {.name = std::string(node::kFeatureLevelRecordKey), .kinds = set_of(Kind::kSetting), .is_oldest_first = true},

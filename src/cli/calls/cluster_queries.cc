@@ -8,6 +8,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "base/feature_levels.h"
 #include "base/reasons.h"
 #include "cli/calls/with_client.h"
 #include "cli/output/json.h"
@@ -20,8 +21,6 @@ namespace conclave::cli {
 namespace {
 
 constexpr uint32_t kPageSize = 1000;
-// From this feature level on, all servers say whether a list is partial.
-constexpr uint64_t kPartialListsFeatureLevel = 7;
 constexpr const char* kOnlyWhatUserMaySee = "showing only what your user may see";
 
 // Reads pages until the list ends or the query's limit is reached. `entries` returns a page's entries, and

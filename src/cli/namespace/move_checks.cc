@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "base/feature_levels.h"
 #include "cli/namespace/survey.h"
 #include "conclave/v1/move.pb.h"
 #include "conclave/v1/pool.pb.h"
@@ -59,7 +60,6 @@ Outcome<> check_room(ImportConnection& destination, const Space& space, const st
 // From level 9 on, each run of a schedule leaves a progress that a cluster below that level cannot read.
 Outcome<> check_schedules_fit(ImportConnection& source, const ImportConnection& destination, const Space& space,
                               uint64_t level_there) {
-  constexpr uint64_t kRunsFeatureLevel = 9;
   if (level_there >= kRunsFeatureLevel) return {};
   ASSIGN_OR_RETURN(const auto settings, source.call(rpc::cluster::kGetSettings));
   v1::ListSchedules request;
@@ -81,11 +81,10 @@ Outcome<> check_schedules_fit(ImportConnection& source, const ImportConnection& 
 
 // The destination would refuse the weights and the pace only after the namespace has been closed.
 Outcome<> check_feature_level(ImportConnection& source, ImportConnection& destination, const Space& space) {
-  constexpr uint64_t kWeightsFeatureLevel = 9;
   ASSIGN_OR_RETURN(const auto settings, destination.call(rpc::cluster::kGetSettings));
   RETURN_IF_ERROR(check_schedules_fit(source, destination, space, settings.feature_level()));
   v1::ListPools request;
-  for (bool has_more = settings.feature_level() < kWeightsFeatureLevel; has_more;) {
+  for (bool has_more = settings.feature_level() < kBalanceFeatureLevel; has_more;) {
     ASSIGN_OR_RETURN(const auto page, source.call(rpc::pools::kList, request));
     for (const v1::PoolDescription& pool : page.pools()) {
       request.set_after(pool.name());

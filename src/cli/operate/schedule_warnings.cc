@@ -5,6 +5,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "base/feature_levels.h"
 #include "conclave/v1/cluster.pb.h"
 #include "conclave/v1/schedule.pb.h"
 #include "text/plural.h"

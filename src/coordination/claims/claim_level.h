@@ -10,8 +10,6 @@
 
 namespace conclave::coordination {
 
-using keyspace::kClaimsFeatureLevel;
-
 [[nodiscard]] uint64_t feature_level_of(const keyspace::View& view);
 
 // Release 0.4 takes the claims behind 4,096 older keys for waiters, and may delete them, so they must not be granted.

@@ -14,13 +14,12 @@
 #include <string_view>
 
 #include "base/bytes.h"
+#include "base/feature_levels.h"
 #include "base/time.h"
 #include "base/types.h"
 
 namespace conclave::coordination {
 
-// Timers are available from this feature level on (node/common/features.h).
-inline constexpr uint64_t kTimersFeatureLevel = 6;
 inline constexpr std::string_view kTimerRecordPrefix = "timer/";
 inline constexpr std::string_view kDoneTimerPrefix = "timer/done/";
 inline constexpr std::string_view kClockRecordKey = "clock";

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/feature_levels.h"
 #include "base/mark.h"
 #include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
@@ -16,8 +17,6 @@ using enum keyspace::GrpcCode;
 // Limits how often an Acquire is planned again after conflicting with a concurrent change.
 constexpr uint32_t kConflictRetriesMax = 8;
 constexpr uint64_t kWaitMsMax = uint64_t{365} * 24 * 3600 * 1000;
-// Servers below this feature level would treat a shared claim as exclusive.
-constexpr uint64_t kSharedLocksFeatureLevel = 2;
 
 }  // namespace
 

@@ -23,7 +23,7 @@ class DescribeMoveCall final : public InspectionCall {
     if (parse_request(message, request_)) read();
   }
   bool run_step(uint32_t& /*units*/) override {
-    if (host().feature_level() < keyspace::kMovesFeatureLevel) {
+    if (host().feature_level() < kMovesFeatureLevel) {
       fail(native_error(kMovesNotEnabled));
     } else {
       const keyspace::Namespace* const space = host().keyspace().namespaces().named(request_.name());

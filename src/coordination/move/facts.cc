@@ -4,6 +4,7 @@
 #include <string>
 #include <utility>
 
+#include "base/feature_levels.h"
 #include "base/key_layout.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
@@ -11,6 +12,7 @@
 #include "coordination/schedule/schedule_records.h"
 #include "coordination/timer/timers.h"
 #include "coordination/work/balance_records.h"
+#include "coordination/work/declaration.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 
@@ -104,7 +106,7 @@ std::string_view add_declaration(const keyspace::View& state, const v1::Fact& fa
 // The progress comes along, so the destination fires no instant that the source has fired.
 std::string_view add_moved_schedule(const keyspace::View& state, uint64_t feature_level, const v1::Fact& fact,
                                     CommandBuilder& command) {
-  if (feature_level < keyspace::kSchedulesFeatureLevel) return "schedules need feature level 8";
+  if (feature_level < kSchedulesFeatureLevel) return "schedules need feature level 8";
   const v1::MovedSchedule& moved = fact.schedule();
   StoredSchedule schedule;
   if (!decode(moved.definition(), schedule.definition) || !decode(moved.progress(), schedule.progress))
@@ -200,7 +202,12 @@ bool read_facts(InspectionHost& host, OwnedScan& scan, Facts& page) {
     // It rounds up, so that no delay is cut short.
     const int64_t rounded = std::chrono::ceil<std::chrono::milliseconds>(left.value_or(Duration())).count();
     const uint64_t left_ms = std::min(static_cast<uint64_t>(std::max<int64_t>(rounded, 0)), kTaskDelayMsMax);
-    if (std::optional<v1::Fact> fact = fact_of(view, entry, left_ms)) *page.Add() = std::move(*fact);
+    if (std::optional<v1::Fact> fact = fact_of(view, entry, left_ms)) {
+      // This is no part of a lasting fact, because a destination of an earlier release must get the same digest.
+      const auto last = fact->has_pool() || fact->has_queue() ? last_declaration(view, fact->name()) : std::nullopt;
+      if (last) fact->set_declared(last->settings);
+      *page.Add() = std::move(*fact);
+    }
     return are_timers_loaded;
   };
   // Most ranges are empty, and need no page of their own.
@@ -218,8 +225,10 @@ std::string_view add_fact(InspectionHost& host, const v1::Fact& fact, CommandBui
   const keyspace::KeyspaceView view(host.keyspace());
   if (fact.has_schedule()) return add_moved_schedule(view, host.feature_level(), fact, command);
   if (is_of_balance(fact)) return add_fact_of_balance(view, fact, command);
-  if (fact.has_pool() || fact.has_queue()) return add_declaration(view, fact, command);
-  return add_fact_of_task(view, host.feature_level(), fact, command);
+  if (!fact.has_pool() && !fact.has_queue()) return add_fact_of_task(view, host.feature_level(), fact, command);
+  if (fact.has_declared() && host.feature_level() >= kDeclarationsFeatureLevel)
+    command.put_record(declared_record_key(fact.name()), encode(Declaration{.settings = fact.declared()}), {});
+  return add_declaration(view, fact, command);
 }
 
 }  // namespace conclave::coordination

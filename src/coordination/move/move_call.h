@@ -66,7 +66,7 @@ class MoveCall : public InspectionCall {
   }
   // Entries are applied between the slices, so each one checks again.
   bool run_step(uint32_t& units) final {
-    if (host().feature_level() < keyspace::kMovesFeatureLevel) return refuse(kMovesNotEnabled);
+    if (host().feature_level() < kMovesFeatureLevel) return refuse(kMovesNotEnabled);
     const keyspace::Namespace* const space = host().keyspace().namespaces().named(request_.expected().name());
     if (space != nullptr && is_as_expected(site_of(host()), *space, request_.expected()))
       return run_move_step(*space, units);

@@ -11,6 +11,7 @@
 #include "coordination/move/move_calls.h"
 #include "coordination/move/old_marker.h"
 #include "coordination/work/balance_records.h"
+#include "coordination/work/declaration.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 
@@ -60,7 +61,7 @@ class ListHoldersCall final : public InspectionCall {
       space == nullptr ? fail(native_error(kNoSuchNamespace)) : (void)scan_.emplace(*space);
     } else if (const keyspace::Namespace* const space = namespaces.of_key(request_.prefix());
                space != nullptr && space->prefix == request_.prefix() &&
-               host().feature_level() >= keyspace::kMovesFeatureLevel) {
+               host().feature_level() >= kMovesFeatureLevel) {
       fail(native_error(kOldMove));
     } else {
       scan_.emplace(owner_of_prefix(request_.prefix()));
@@ -117,7 +118,7 @@ class PrefixWriteCall : public InspectionCall {
     if (parse_request(message, request_) && validate_request()) read();
   }
   bool run_step(uint32_t& units) final {
-    if (host().feature_level() >= keyspace::kNamespacesFeatureLevel) return run_move_step(units);
+    if (host().feature_level() >= kNamespacesFeatureLevel) return run_move_step(units);
     fail(native_error(kFactsNotEnabled));
     return true;
   }
@@ -189,11 +190,11 @@ class ClearFactsCall final : public PrefixWriteCall<v1::ClearFacts> {
         owner_of_prefix(request().prefix()),
         {kQueueKeyPrefix, kPoolKeyPrefix, kPoolSequencerRecordPrefix, kLossTimerPrefix, kTaskRecordPrefix,
          kTaskTimerPrefix, kUniqueMarkPrefix, kDoneTimerPrefix, keyspace::kScheduleProgressKind, kScheduleKeyPrefix,
-         kBalanceRecordPrefix, kWeightRecordPrefix, kDrainMarkPrefix, kDrainTimerPrefix}));
+         kBalanceRecordPrefix, kWeightRecordPrefix, kDrainMarkPrefix, kDrainTimerPrefix, kDeclaredRecordPrefix}));
     return true;
   }
   bool run_move_step(uint32_t& units) override {
-    if (host().feature_level() >= keyspace::kMovesFeatureLevel && says_moved(view().get(request().fence().key()))) {
+    if (host().feature_level() >= kMovesFeatureLevel && says_moved(view().get(request().fence().key()))) {
       fail(native_error(kOldMove));
       return true;
     }

@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 #include <google/protobuf/util/message_differencer.h>
 
+#include "base/feature_levels.h"
 #include "base/to_text.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
@@ -14,6 +15,7 @@
 #include "coordination/inspection/declared_list_call.h"
 #include "coordination/pool/pool_call.h"
 #include "coordination/work/balance_records.h"
+#include "coordination/work/declaration.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "coordination/work/queue_refusals.h"
@@ -48,6 +50,22 @@ void add_counts(Instant now, const Planner& planner, size_t troubles_max, v1::Po
   }
 }
 
+std::optional<v1::Error> refusal_of_new_pool(const keyspace::KeyspaceView& view, const std::string& pool) {
+  if (is_queue(view, pool))
+    return native_error(GrpcCode::kFailedPrecondition, reason::kIsAQueue, fmt::format("{} is a queue", pool));
+  if (room_for(view, keyspace::Limit::kPools, pool) > 0) return std::nullopt;
+  return native_error(GrpcCode::kResourceExhausted, reason::kTooManyPools,
+                      "the namespace has reached its limit of pools, which is at most 1,000");
+}
+
+// Sets those of the two waits that `from` has.
+template <class Settings>
+Settings with_waits(Settings settings, const auto& from) {
+  if (from.has_delay_ms()) settings.set_delay_ms(from.delay_ms());
+  if (from.has_rejoin_ms()) settings.set_rejoin_ms(from.rejoin_ms());
+  return settings;
+}
+
 class CreatePoolCall final : public PoolCall<v1::CreatePool> {
  public:
   using PoolCall::PoolCall;
@@ -67,15 +85,9 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
       fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotYet,
                         "pools need feature level 3: upgrade all servers and, if the level is held, run `conclave "
                         "setting feature-level raise`"));
-    } else if (is_queue(view(), pool())) {
-      fail(native_error(GrpcCode::kFailedPrecondition, reason::kIsAQueue, fmt::format("{} is a queue", pool())));
     } else if (!view().get(pool_key(pool()))) {
-      if (room_for(view(), keyspace::Limit::kPools, pool()) <= 0) {
-        fail(native_error(GrpcCode::kResourceExhausted, reason::kTooManyPools,
-                          "the namespace has reached its limit of pools, which is at most 1,000"));
-      } else {
-        write_command(encode_create_pool(pool(), request().settings()));
-      }
+      const std::optional<v1::Error> refusal = refusal_of_new_pool(view(), pool());
+      refusal ? fail(*refusal) : write_command(encode_create_pool(pool(), request().settings()));
     } else if (has_named_settings(settings)) {
       v1::PoolCreated created;
       created.set_existed(true);
@@ -101,6 +113,47 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
   int feature_level_polls_ = 0;
 };
 
+class DeclarePoolCall final : public PoolCall<v1::DeclarePool> {
+ public:
+  using PoolCall::PoolCall;
+
+ protected:
+  bool validate_request() override { return check_waits(request().delay_ms(), request().rejoin_ms()); }
+  bool needs_pool() const override { return false; }
+  bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
+    const bool exists = view().get(pool_key(pool())).has_value();
+    in_force_ = settings;
+    v1::UpdatePool present;
+    if (settings.delay_ms() != 0) present.set_delay_ms(settings.delay_ms());
+    if (settings.rejoin_ms() != 0) present.set_rejoin_ms(settings.rejoin_ms());
+    v1::UpdatePool news = with_waits(v1::UpdatePool(), request());
+    CommandBuilder command;
+    if (host().feature_level() < kDeclarationsFeatureLevel) {
+      fail(native_error(kDeclarationsNotEnabled));
+    } else if (settings.ends()) {
+      fail(native_error(GrpcCode::kFailedPrecondition, reason::kPoolDiffers,
+                        fmt::format("the pool {} is being deleted", pool())));
+    } else if (!plan_declaration(view(), pool(), request().declarer(), exists ? &present : nullptr, news, command)) {
+      done();
+    } else if (const auto refusal = exists ? std::nullopt : refusal_of_new_pool(view(), pool())) {
+      fail(*refusal);
+    } else {
+      in_force_ = with_waits(settings, news);
+      write_command(exists ? encode_update_pool(view(), pool(), in_force_, command)
+                           : encode_create_pool(pool(), in_force_, command));
+    }
+    return true;
+  }
+  void done() override {
+    v1::Declared out;
+    if (encode(with_waits(in_force_, request())) != encode(in_force_)) out.set_other_settings(encode(in_force_));
+    answer(out.SerializeAsString());
+  }
+
+ private:
+  v1::PoolSettings in_force_;
+};
+
 class UpdatePoolCall final : public PoolCall<v1::UpdatePool> {
  public:
   using PoolCall::PoolCall;
@@ -108,9 +161,7 @@ class UpdatePoolCall final : public PoolCall<v1::UpdatePool> {
  protected:
   bool validate_request() override { return check_waits(request().delay_ms(), request().rejoin_ms()); }
   bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
-    v1::PoolSettings& changed = *updated_.mutable_settings() = settings;
-    if (request().has_delay_ms()) changed.set_delay_ms(request().delay_ms());
-    if (request().has_rejoin_ms()) changed.set_rejoin_ms(request().rejoin_ms());
+    const v1::PoolSettings& changed = *updated_.mutable_settings() = with_waits(settings, request());
     if (settings.ends()) {
       fail_as_deleted();
     } else if (encode(changed) == encode(settings)) {
@@ -389,6 +440,7 @@ class ListPoolsCall final : public DeclaredListCall<v1::ListPools, v1::PoolList>
 }  // namespace
 
 constinit const InspectionFactory kCreatePool = make_inspection<CreatePoolCall>;
+constinit const InspectionFactory kDeclarePool = make_inspection<DeclarePoolCall>;
 constinit const InspectionFactory kUpdatePool = make_inspection<UpdatePoolCall>;
 constinit const InspectionFactory kRetryItems = make_inspection<RetryItemsCall>;
 constinit const InspectionFactory kDeletePool = make_inspection<DeletePoolCall>;

@@ -6,6 +6,7 @@
 namespace conclave::coordination {
 
 extern const InspectionFactory kCreatePool;
+extern const InspectionFactory kDeclarePool;
 extern const InspectionFactory kUpdatePool;
 extern const InspectionFactory kTunePool;
 extern const InspectionFactory kRetryItems;

@@ -8,15 +8,16 @@
 #include "base/bytes.h"
 #include "base/types.h"
 #include "conclave/v1/pool.pb.h"
+#include "coordination/common/command_builder.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
 
 // The command fails if the pool already exists.
-[[nodiscard]] std::string encode_create_pool(ByteView pool, const v1::PoolSettings& settings);
+[[nodiscard]] std::string encode_create_pool(ByteView pool, const v1::PoolSettings& settings, CommandBuilder command = {});
 // The pool must exist.
 [[nodiscard]] std::string encode_update_pool(const keyspace::View& view, ByteView pool,
-                                             const v1::PoolSettings& settings);
+                                             const v1::PoolSettings& settings, CommandBuilder command = {});
 // Starts deleting an existing pool. The pool disappears once all its items have been released.
 [[nodiscard]] std::string encode_delete_pool(const keyspace::View& view, ByteView pool);
 

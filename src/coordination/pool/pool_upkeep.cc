@@ -3,6 +3,7 @@
 #include "base/mark.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/work/balance_records.h"
+#include "coordination/work/declaration.h"
 #include "coordination/work/failure_streak.h"
 
 namespace conclave::coordination {
@@ -100,6 +101,7 @@ bool add_erasures_of_pool(const keyspace::View& view, ByteView pool, CommandBuil
   }
   if (const std::string balance = balance_record_key(pool); view.system_record(balance) != nullptr)
     command.erase_record(balance);
+  add_declaration_erasure(view, pool, command);
   return true;
 }
 

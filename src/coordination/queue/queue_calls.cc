@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "base/feature_levels.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
@@ -13,6 +14,7 @@
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/queue/queues.h"
+#include "coordination/work/declaration.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_refusals.h"
 
@@ -66,6 +68,15 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   return out;
 }
 
+void add_queue_settings(const keyspace::View& view, ByteView queue, ByteView text, CommandBuilder& command) {
+  const std::string key = queue_key(queue);
+  command.if_create_revision(pool_key(queue), Revision()).put(key, text, {});
+  // Each worker that registers rewrites the key, so its revision would be a poor guard.
+  const std::optional<keyspace::KeyValue> present = view.get(key);
+  present ? command.if_value(key, present->value) : command.if_create_revision(key, Revision());
+  add_queue_sequencer_write(command);
+}
+
 // The base of Create and Update.
 template <class Request>
 class QueueSettingsCall : public QueueCall<Request> {
@@ -78,9 +89,8 @@ class QueueSettingsCall : public QueueCall<Request> {
   void store(const v1::QueueSettings& settings) {
     const std::string_view fault = validate_settings(settings);
     if (!this->check(fault.empty(), fault)) return;
-    const std::string key = queue_key(this->queue());
     const std::string text = encode(settings);
-    const std::optional<keyspace::KeyValue> declared = this->view().get(key);
+    const std::optional<keyspace::KeyValue> declared = this->view().get(queue_key(this->queue()));
     stored_ = decode_queue_settings(text);
     if (declared && declared->value == text) return this->done();
     const bool has_settings = text != kNoQueueSettings;
@@ -91,11 +101,7 @@ class QueueSettingsCall : public QueueCall<Request> {
       return this->host().set_timer(this->host().now() + kQueueLevelPollInterval);
     }
     CommandBuilder command;
-    command.if_create_revision(pool_key(this->queue()), Revision()).put(key, text, {});
-    // Each worker that registers rewrites the declaration, so its revision would be a poor guard.
-    if (declared) command.if_value(key, declared->value);
-    if (!declared) command.if_create_revision(key, Revision());
-    add_queue_sequencer_write(command);
+    add_queue_settings(this->view(), this->queue(), text, command);
     this->write_command(command.build());
   }
   [[nodiscard]] const v1::QueueSettings& stored() const { return stored_; }
@@ -147,6 +153,58 @@ class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
   }
 
   bool existed_ = false;
+};
+
+class DeclareQueueCall final : public QueueCall<v1::DeclareQueue> {
+ public:
+  using QueueCall::QueueCall;
+
+ protected:
+  bool run_step(uint32_t&) override {
+    v1::QueueSettings news = declared();
+    const std::string_view fault = validate_settings(news);
+    if (!check(fault.empty(), fault) || !check_no_pool()) return true;
+    const bool exists = is_queue(view(), queue());
+    in_force_ = queues().settings_of(view(), queue());
+    CommandBuilder command;
+    if (host().feature_level() < kDeclarationsFeatureLevel) {
+      fail(native_error(kDeclarationsNotEnabled));
+    } else if (!plan_declaration(view(), queue(), request().declarer(), exists ? &in_force_ : nullptr, news, command)) {
+      done();
+    } else if (!exists && room_for(view(), keyspace::Limit::kQueues, queue()) <= 0) {
+      fail(native_error(kTooManyQueues));
+    } else {
+      apply(news);
+      add_queue_settings(view(), queue(), encode(in_force_), command);
+      write_command(command.build());
+    }
+    return true;
+  }
+  void done() override {
+    v1::QueueSettings wanted = in_force_;
+    wanted.MergeFrom(declared());
+    v1::Declared out;
+    if (encode(wanted) != encode(in_force_)) out.set_other_settings(encode(in_force_));
+    answer(out.SerializeAsString());
+  }
+
+ private:
+  [[nodiscard]] v1::QueueSettings declared() const {
+    v1::QueueSettings settings = request().settings();
+    settings.clear_paused();
+    return settings;
+  }
+  // If the first back-off would exceed the longest, the one that was changed last wins.
+  void apply(const v1::QueueSettings& news) {
+    in_force_.MergeFrom(news);
+    if (!in_force_.has_backoff_max_ms() || in_force_.backoff_ms() <= in_force_.backoff_max_ms()) return;
+    const bool is_code_newer = last_declaration(view(), queue()).has_value();
+    const uint64_t both = news.has_backoff_ms() == is_code_newer ? in_force_.backoff_ms() : in_force_.backoff_max_ms();
+    in_force_.set_backoff_ms(both);
+    in_force_.set_backoff_max_ms(both);
+  }
+
+  v1::QueueSettings in_force_;
 };
 
 class UpdateQueueCall final : public QueueSettingsCall<v1::UpdateQueue> {
@@ -224,6 +282,7 @@ class ListQueuesCall final : public DeclaredListCall<v1::ListQueues, v1::QueueLi
 constinit const InspectionFactory kDescribeQueue = make_inspection<DescribeQueueCall>;
 constinit const InspectionFactory kListQueues = make_inspection<ListQueuesCall>;
 constinit const InspectionFactory kCreateQueue = make_inspection<CreateQueueCall>;
+constinit const InspectionFactory kDeclareQueue = make_inspection<DeclareQueueCall>;
 constinit const InspectionFactory kUpdateQueue = make_inspection<UpdateQueueCall>;
 constinit const InspectionFactory kDeleteQueue = make_inspection<DeleteQueueCall>;
 

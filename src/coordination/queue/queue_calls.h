@@ -8,6 +8,7 @@ namespace conclave::coordination {
 extern const InspectionFactory kDescribeQueue;
 extern const InspectionFactory kListQueues;
 extern const InspectionFactory kCreateQueue;
+extern const InspectionFactory kDeclareQueue;
 extern const InspectionFactory kUpdateQueue;
 extern const InspectionFactory kDeleteQueue;
 

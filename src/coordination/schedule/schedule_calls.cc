@@ -150,7 +150,7 @@ class ScheduleCall : public ReadModifyWriteCall {
     read();
   }
   bool run_step(uint32_t& /*units*/) final {
-    if (host().feature_level() >= keyspace::kSchedulesFeatureLevel) {
+    if (host().feature_level() >= kSchedulesFeatureLevel) {
       act(find_schedule(view(), name()));
     } else if (++level_polls_ <= kScheduleLevelPollsMax) {
       host().set_timer(host().now() + kSchedulePollInterval);

@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/feature_levels.h"
 #include "base/types.h"
 #include "conclave/v1/schedule.pb.h"
 #include "keyspace/interface.h"
@@ -28,8 +29,6 @@ inline constexpr uint64_t kLateMsMin = 1000;
 inline constexpr uint64_t kLateMsMax = uint64_t{366} * 24 * 3600 * 1000;
 // Right clocks never differ by this much, so a run that is dated further ahead was fired by wrong ones.
 inline constexpr int64_t kAheadSecondsMax = 60;
-// From this level on, L is allowed, and the fields that are marked below are stored.
-inline constexpr uint64_t kRunsFeatureLevel = 9;
 inline constexpr size_t kEarlierQueuesMax = 8;
 
 using SkipCause = v1::SkippedRuns::Cause;

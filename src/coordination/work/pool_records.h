@@ -20,6 +20,7 @@
 #include <string_view>
 
 #include "base/bytes.h"
+#include "base/feature_levels.h"
 #include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/pool.pb.h"
@@ -27,12 +28,6 @@
 
 namespace conclave::coordination {
 
-// Pools are available from this feature level on (node/common/features.h).
-inline constexpr uint64_t kPoolsFeatureLevel = 3;
-// From this level on, there are weights, paces, marks of drains and records of failing workers.
-inline constexpr uint64_t kBalanceFeatureLevel = 9;
-// From this level on, workers can be away, tasks can be postponed, and their losses in company are counted.
-inline constexpr uint64_t kWorkersFeatureLevel = 10;
 inline constexpr size_t kPoolNameBytesMax = 500;
 inline constexpr size_t kItemNameBytesMax = 512;
 inline constexpr size_t kItemValueBytesMax = size_t{4} << 10;

@@ -23,6 +23,7 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/feature_levels.h"
 #include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/queue.pb.h"
@@ -31,8 +32,6 @@
 
 namespace conclave::coordination {
 
-// Queues are available from this feature level on (node/common/features.h).
-inline constexpr uint64_t kQueuesFeatureLevel = 4;
 inline constexpr size_t kQueuesPerConsumerMax = 32;
 inline constexpr uint32_t kTasksPerConsumerMax = 1000;
 inline constexpr int64_t kTasksPerQueueMax = 1'000'000;  // per queue

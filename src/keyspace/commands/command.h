@@ -13,6 +13,7 @@
 #include <string>
 
 #include "base/bytes.h"
+#include "base/feature_levels.h"
 #include "base/types.h"
 #include "keyspace/tables/namespaces.h"
 
@@ -33,8 +34,6 @@ enum class CommandKind : uint8_t {
 
 // A CommandHeader::rules_version for commands that need no permission and so apply under any access rules.
 inline constexpr uint64_t kAnyRulesVersion = UINT64_MAX;
-// From this feature level on, a command with `lease_keys` also names its caller's namespace in CommandHeader::owner.
-inline constexpr uint64_t kLeaseOwnerCheckFeatureLevel = 8;
 // It stands for "default" there, because zero means that the field is absent.
 inline constexpr NamespaceId kCallerInDefault{UINT64_MAX};
 

@@ -6,13 +6,12 @@
 #include <string_view>
 
 #include "base/bytes.h"
+#include "base/feature_levels.h"
 #include "keyspace/tables/tables.h"
 
 namespace conclave::keyspace {
 
 inline constexpr std::string_view kFeatureLevelRecordKey = "feature-level";
-// From this level on, no put changes who holds a lock (commands/claim_order.h).
-inline constexpr uint64_t kClaimsFeatureLevel = 10;
 
 // Without a record the level is 1. Returns nullopt if a newer build wrote an unreadable one.
 [[nodiscard]] inline std::optional<uint64_t> feature_level_in(const Record* record) {

@@ -4,11 +4,10 @@
 
 #include <cstdint>
 
+#include "base/feature_levels.h"
 #include "base/types.h"
 
 namespace conclave::keyspace {
-
-inline constexpr uint64_t kMovesFeatureLevel = 8;
 
 // The numbers are stored, and are those of conclave.v1.MoveStatus.State, which explains each.
 enum class MoveState : uint8_t {

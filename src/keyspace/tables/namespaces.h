@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/feature_levels.h"
 #include "base/key_layout.h"
 #include "base/types.h"
 #include "keyspace/tables/move_record.h"
@@ -26,8 +27,6 @@ struct Lease;
 // Zero is the namespace "default". An id is never used twice.
 using NamespaceId = StrongId<struct NamespaceIdTag>;
 
-inline constexpr uint64_t kNamespacesFeatureLevel = 7;
-inline constexpr uint64_t kSchedulesFeatureLevel = 8;
 inline constexpr std::string_view kDefaultNamespaceName = "default";
 inline constexpr std::string_view kNamespaceRecordPrefix = "namespace/";
 // A lease or session of a namespace has such a record. Clients choose the ids of leases, so those cannot tell.
@@ -56,6 +55,7 @@ inline constexpr auto kOwnedRecordKinds =
                               {.start = "candidate/"},
                               {.start = "claim/", .is_followed_by_key = true},
                               {.start = "decided/"},
+                              {.start = "declared/"},
                               {.start = "drain/"},
                               {.start = "failing/"},
                               {.start = "later/"},

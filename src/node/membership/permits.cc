@@ -1,12 +1,11 @@
 #include "node/membership/permits.h"
 
+#include "base/feature_levels.h"
 #include "node/common/features.h"
 
 namespace conclave::node {
 namespace {
 
-// From this level on, every member answers a RestartQuery, and no leader ends a permit by a timer.
-constexpr uint64_t kRestartReportsFeatureLevel = 9;
 // At level 8, a permit without a boot ends when its server has kept up for this many election timeouts.
 constexpr int kOldRuleTimeouts = 60;
 

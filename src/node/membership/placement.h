@@ -7,13 +7,11 @@
 #include <string>
 
 #include "base/bytes.h"
+#include "base/feature_levels.h"
 #include "base/types.h"
 #include "keyspace/keyspace.h"
 
 namespace conclave::node {
-
-// Replicas and the setting of the election timeout need this feature level.
-inline constexpr uint64_t kReplicasFeatureLevel = 7;
 
 // Zones that differ only in case are one zone. This returns the spelling to compare, which decode() also produces.
 [[nodiscard]] std::string canonical_zone(std::string_view zone);

@@ -9,12 +9,10 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/feature_levels.h"
 #include "base/types.h"
 
 namespace conclave::node {
-
-// Spares, stop permits and the setting `replace-after` need this feature level.
-inline constexpr uint64_t kUpkeepFeatureLevel = 8;
 
 inline constexpr std::string_view kUpkeepRecordKey = "member-upkeep";
 

@@ -35,7 +35,7 @@ Status PeerNetwork::listen(net::Loop& loop, env::NetworkReceiver& receiver, Form
       .cluster = identity_.cluster,
       .self = identity_.node,
       .boot = identity_.boot,
-      .features = {.highest = uint16_t{node::kFeatureLevelMax}},
+      .features = {.highest = uint16_t{kFeatureLevelMax}},
       .address = plan_.peer_listen.host,
       .port = plan_.peer_listen.port,
       .peers = directory_.peers_to_link(),

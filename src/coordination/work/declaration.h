@@ -1,0 +1,42 @@
+// Remembers what a service's code last said about a queue or a pool, in the record declared/NAME, so that whoever
+// changed a setting last wins (Declarer in conclave/v1/pool.proto).
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include <google/protobuf/message.h>
+
+#include "base/bytes.h"
+#include "base/types.h"
+#include "conclave/v1/pool.pb.h"
+#include "coordination/common/command_builder.h"
+#include "coordination/common/refusal.h"
+#include "keyspace/interface.h"
+
+namespace conclave::coordination {
+
+inline constexpr std::string_view kDeclaredRecordPrefix = "declared/";
+inline constexpr Refusal kDeclarationsNotEnabled{keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
+                                                 "declarations need feature level 11: upgrade all servers and, if the "
+                                                 "level is held, run `conclave setting feature-level raise`"};
+
+struct Declaration {
+  SessionId session;
+  std::string settings;  // a serialised QueueSettings, or an UpdatePool without its name
+  friend bool operator==(const Declaration&, const Declaration&) = default;
+};
+[[nodiscard]] std::string declared_record_key(ByteView name);
+[[nodiscard]] std::string encode(const Declaration& declaration);
+[[nodiscard]] bool decode(ByteView bytes, Declaration& out);
+[[nodiscard]] std::optional<Declaration> last_declaration(const keyspace::View& view, ByteView name);
+
+// Returns false if the declaration is to change nothing. Otherwise it adds the new record to `command`, and leaves in
+// `settings` only those that are to be applied. `present` is of the same type, or null if the name does not exist yet.
+[[nodiscard]] bool plan_declaration(const keyspace::View& view, ByteView name, const v1::Declarer& declarer,
+                                    const google::protobuf::Message* present, google::protobuf::Message& settings,
+                                    CommandBuilder& command);
+void add_declaration_erasure(const keyspace::View& view, ByteView name, CommandBuilder& command);
+
+}  // namespace conclave::coordination
