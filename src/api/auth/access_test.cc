@@ -105,20 +105,54 @@ TEST_F(AccessTest, ConcurrentPutsOnOneLeaseInManyRangesAllSucceed) {
   for (const auto& [name, put] : puts) EXPECT_EQ(put->outcome(), "OK") << name;
 }
 
-TEST_F(AccessTest, AWatchOutlivesItsTokenButNotItsPermission) {
+TEST_F(AccessTest, AWatchOutlivesAnotherUsersLoginButNotItsPermission) {
   enable();
   const auto watch = call("ann", kWatch, "create_request { key: 'b/1' }");
   EXPECT_EQ(watch->answer<etcdserverpb::WatchResponse>().cancel_reason(),
             "rpc error: code = PermissionDenied desc = etcdserver: permission denied");
   watch->send_request(testing::encode_request(kWatch, "create_request { key: 'a/1' }"));
-  call_expecting_ok("root", kAuthSignOut, "name: 'ann'");
-  EXPECT_EQ(outcome("ann", kPut, "key: 'a/1'"), kInvalidToken);
+  call_expecting_ok("root", kAuthSignOut, "name: 'bob'");
+  EXPECT_EQ(outcome("bob", kPut, "key: 'b/1'"), kInvalidToken);
   call_expecting_ok("root", kPut, "key: 'a/1'");
   EXPECT_EQ(watch->answer<etcdserverpb::WatchResponse>(2).events_size(), 1);
   grant("ann", "a", "WRITE");
   call_expecting_ok("root", kPut, "key: 'a/1'");
   EXPECT_EQ(watch->outcome(), "14 etcdserver: leader changed");
   EXPECT_EQ(watch->sent.size(), 3U);
+}
+
+TEST_F(AccessTest, ARevokedLoginEndsItsStreamsAndGetsNoTask) {
+  enable();
+  open_session("ann", 5);
+  call_expecting_ok("ann", kLeaseGrant, "ID: 7 TTL: 60");
+  const auto take = call("ann", kQueuesTake, operation(5, "take { queues: 'a/q' }"));
+  const auto streams = std::to_array(
+      {call("ann", kWatch, "create_request { key: 'a/1' }"), call("ann", kGroupsWatch, "group: 'a'"),
+       call("ann", kSessionsEvents, identity(5)), call("ann", "/etcdserverpb.Lease/LeaseKeepAlive", "ID: 7"),
+       call("ann", kSessionsSession, testing::SessionStream::open_request(6).ShortDebugString())});
+  cluster_.advance(1s);
+  for (const auto& stream : streams) EXPECT_EQ(stream->outcome(), "open") << stream->path();
+  call_expecting_ok("root", kUserChangePassword, "name: 'ann' password: 'new'");
+  for (const auto& stream : streams) EXPECT_EQ(stream->outcome(), "14 etcdserver: leader changed") << stream->path();
+  call_expecting_ok("root", kPut, "key: 'a/q/1' value: 'confidential'");
+  EXPECT_TRUE(take->outcome().starts_with("14 ") && take->sent.empty()) << take->outcome();
+}
+
+TEST_F(AccessTest, ATokenThatGrowsOldEndsNoStream) {
+  enable();
+  const auto watch = call("ann", kWatch, "create_request { key: 'a/1' }");
+  // This is the lease of the signing key.
+  const LeaseId lease = cluster_.keyspace(server_id_).leases(LeaseId(INT64_MIN), 1).at(0).id;
+  std::string expiry;
+  keyspace::encode_expire({lease}, expiry);
+  cluster_.server(server_id_)
+      .replica->write(cluster_.clock.instant, uint64_t{UINT32_MAX} << 32U,
+                      {.kind = keyspace::CommandKind::kLeaseExpire, .rules_version = keyspace::kAnyRulesVersion}, expiry);
+  cluster_.advance(1s);
+  ASSERT_EQ(outcome("ann", kPut, "key: 'a/1'"), kInvalidToken);
+  log_in("root");
+  revoke("bob", "b");
+  EXPECT_EQ(watch->outcome(), "open");
 }
 
 TEST_F(AccessTest, ARevokedTokenOpensNoLastingStreamAtAServerThatLags) {
@@ -233,9 +267,8 @@ TEST_F(AccessTest, TheSessionOfADeletedUserIsNotRenewed) {
   enable();
   const auto stream = call("ann", kSessionsSession, testing::SessionStream::open_request(5).ShortDebugString());
   call_expecting_ok("root", kUserDelete, "name: 'ann'");
-  stream->send_request(testing::encode_request(kSessionsSession, "keep_alive { id: 1 }"));
-  cluster_.settle();
-  EXPECT_EQ(stream->answer<v1::SessionResponse>(1).kept().failed_size(), 1);
+  EXPECT_TRUE(stream->ended());
+  EXPECT_EQ(reason("ann", kSessionsKeepAlive, "identity { " + identity(5) + " }"), "UNAUTHENTICATED");
 }
 
 TEST_F(AccessTest, AConsumerWithoutTheRightGetsNoTaskUntilItIsBack) {

@@ -284,10 +284,31 @@ TEST_F(SchedulesTest, TasksArePutWithTheCreatorsCurrentPermission) {
   EXPECT_EQ(take(), at(2));
 }
 
-TEST_F(SchedulesTest, AScheduleWithoutACreatorStopsUntilAUserDeclaresIt) {
+TEST_F(SchedulesTest, WhoeverEditsAScheduleWithoutACreatorBecomesIt) {
   create_hourly();
   enable();
-  EXPECT_EQ(schedule().obstacle(), v1::SkippedRuns::NO_PERMISSION);
+  update("settings { paused: true }", "root");
+  EXPECT_EQ(schedule().creator(), "");
+  update("settings { value: 'new' }", "ann");
+  update("settings { paused: false }", "root");
+  EXPECT_EQ(schedule().creator(), "ann");
+}
+
+TEST_F(SchedulesTest, AScheduleWithoutACreatorPutsNothingIntoAnotherNamespace) {
+  ASSERT_EQ(create("", "x/s", "expression: '@hourly' queue: 'y/q'"), "OK");
+  create_as_older_release("y", "y/");
+  const auto described = [&] { return call("root", path("Describe"), "name: 'x/s'")->answer<v1::ScheduleDescription>(); };
+  EXPECT_TRUE(described().needs_creator());
+  EXPECT_EQ(described().obstacle(), v1::SkippedRuns::NONE);
+  enable();
+  EXPECT_EQ(described().obstacle(), v1::SkippedRuns::NO_PERMISSION);
+}
+
+TEST_F(SchedulesTest, AScheduleWithoutACreatorGoesOnAndBelongsToWhoeverDeclaresIt) {
+  create_hourly();
+  enable();
+  set_clocks(1h);
+  EXPECT_EQ(take(), at(1));
   create_hourly("", "ann");
   create_hourly("", "root");
   EXPECT_EQ(schedule().creator(), "ann");

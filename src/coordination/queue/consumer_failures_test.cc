@@ -36,7 +36,7 @@ class FailingConsumersTest : public QueuesTest {
   }
   std::string set_aside() {
     std::string out;
-    for (const v1::WorkerTrouble& each : backend_.coordinator().queues().workers_set_aside("q"))
+    for (const v1::WorkerTrouble& each : backend_.coordinator().queues().workers_set_aside(backend_.now, "q"))
       out += fmt::format("{} {} {}", each.worker(), each.count(), each.last());
     return out;
   }
@@ -94,40 +94,52 @@ TEST_F(FailingConsumersTest, RetriesTakeTurnsAtAWorkerThatIsSetAside) {
   (void)fail_for(500ms);
   std::set<std::string> tried;
   for (int turn = 0; turn < 4; ++turn) {
-    backend_.advance(1min);
+    backend_.advance(5s);
     (void)failed(1, *tried.insert(task_of(1)).first);
   }
   EXPECT_EQ(tried, (std::set<std::string>{"t0", "t1", "t2", "t3"}));
 }
 
-TEST_F(FailingConsumersTest, ABadWorkerCostsThreeAttemptsEvenIfTheServerRestarts) {
-  begin();
+TEST_F(FailingConsumersTest, EveryFailureCostsAnAttemptAndTheLastWaitsTenRests) {
+  begin("5");
   put("q/a");
-  (void)fail_for(10min);
-  EXPECT_EQ(record_of("q", "a").attempts, 3U);
-  EXPECT_EQ(fail_for(5min), 5) << "the longest rest is a minute";
-  restart();
-  EXPECT_GT(fail_for(1min), 0);
+  EXPECT_EQ(fail_for(10s), 4);
+  EXPECT_EQ(record_of("q", "a").attempts, 4U);
+  EXPECT_EQ(wait_reason(), "SET_ASIDE");
+  EXPECT_EQ(fail_for(2s), 1);
+  EXPECT_TRUE(exists("q.dead/a"));
+}
+
+TEST_F(FailingConsumersTest, ALastRetryBlocksNoOther) {
+  begin("4");
+  put("q/a");
+  ASSERT_EQ(fail_for(1s), 3);
+  put("q/b");
+  EXPECT_EQ(fail_for(5s), 3);
   EXPECT_EQ(record_of("q", "a").attempts, 3U);
 }
 
-TEST_F(FailingConsumersTest, BeforeLevel10ItGetsNoLastAttempt) {
-  backend_.level = kBalanceFeatureLevel;
-  begin("4");
+TEST_F(FailingConsumersTest, TheEvidenceLapsesUntilTheNextFailure) {
+  begin("3");
   put("q/a");
-  EXPECT_EQ(fail_for(2min), 3);
+  (void)fail_for(19s);
+  EXPECT_EQ(set_aside(), "w1 3 a");
+  backend_.advance(2s);
+  EXPECT_EQ(set_aside(), "");
+  put("q/b");
+  (void)failed(1, "b");
+  EXPECT_EQ(set_aside(), "w1 4 b");
 }
 
-TEST_F(FailingConsumersTest, TheLastHealthyWorkerHasADayToReturn) {
-  begin("4");
+TEST_F(FailingConsumersTest, TheLastHealthyWorkerHasTenMinutesToReturn) {
+  begin("100");
   put("q/a");
   (void)fail_for(1s);
   (void)consume(2, 0);
-  backend_.advance(23h);
-  EXPECT_GT(fail_for(2min), 0);
-  EXPECT_TRUE(exists("q/a"));
-  backend_.advance(1h);
-  (void)fail_for(2min);
+  (void)fail_for(5min);
+  EXPECT_EQ(fail_for(4min), 4) << "the longest rest is a minute";
+  (void)fail_for(150s);
+  EXPECT_EQ(set_aside(), "");
   EXPECT_TRUE(exists("q.dead/a"));
 }
 
@@ -215,7 +227,7 @@ TEST_F(FailingConsumersTest, DeadLettersCountAsFailures) {
   backend_.advance(1s);
   put("q/fresh");
   put("q/second");
-  EXPECT_EQ(worker_of("fresh") + worker_of("second"), "w1w2") << "apart from a probe, the others' room is used first";
+  EXPECT_EQ(worker_of("fresh") + worker_of("second"), "w1w2") << "once rested, it is an equal for fresh tasks";
 }
 
 TEST_F(FailingConsumersTest, ADeadLetterThatAUserPutsTurnsNoSuccessIntoAFailure) {
