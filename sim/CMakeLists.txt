@@ -20,6 +20,9 @@ conclave_library(conclave_sim_raft
     raft/raft_check.cc raft/raft_suite.cc raft/snapshot_store.cc
   DEPENDS conclave_sim conclave_raft_testing)
 
+# Both kinds of simulated cluster use this check.
+conclave_library(conclave_sim_queues SOURCES queues/attempts_check.cc DEPENDS conclave_api conclave_coordination)
+
 # The suites that run full servers, from api::Service down.
 conclave_library(conclave_sim_node
   SOURCES access/access_check.cc access/access_calls.cc access/access_operator.cc access/access_requests.cc access/access_rules.cc
@@ -37,11 +40,11 @@ conclave_library(conclave_sim_node
     node/service_host.cc node/space_suite.cc node/starts_suite.cc node/upkeep_suite.cc spares/check.cc spares/operator.cc spares/suite.cc quorum/suite.cc
     schedules/check.cc schedules/runs_check.cc schedules/suite.cc schedules/worker.cc timeline/check.cc timeline/reader.cc
     timeline/suite.cc all/meetings.cc all/suite.cc
-  DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto)
+  DEPENDS conclave_sim_queues conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto)
 
 # Suites on those servers that bring their own clients.
 conclave_library(conclave_sim_scenarios
-  SOURCES names/holders.cc names/suite.cc slow/suite.cc
+  SOURCES names/holders.cc names/suite.cc names/team.cc slow/suite.cc
   DEPENDS conclave_sim_node)
 
 # Which cluster a directory belongs to, under an operator who makes mistakes.
@@ -54,7 +57,7 @@ conclave_library(conclave_sim_regions
   SOURCES move/check.cc move/client.cc move/mover_process.cc move/suite.cc recovery/check.cc recovery/client.cc recovery/suite.cc
     region/administrator.cc region/idle_worker_check.cc region/region.cc region/session_link.cc
     workers/fleet.cc workers/pool_scenarios.cc workers/queue_scenarios.cc workers/suite.cc workers/worker.cc
-  DEPENDS conclave_api conclave_mover conclave_node conclave_raft_testing conclave_session_core conclave_sim)
+  DEPENDS conclave_api conclave_mover conclave_node conclave_raft_testing conclave_session_core conclave_sim conclave_sim_queues)
 
 find_package(nlohmann_json 3.11 REQUIRED)
 # What the C++ session core does, as conformance vectors.

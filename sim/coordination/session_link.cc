@@ -42,6 +42,7 @@ void SessionLink::open_at_server() {
   stream_ = cluster_.next_call_id();
   const std::shared_ptr<SessionLink> self = shared_from_this();
   service->open(stream_, {.path = "/conclave.v1.Sessions/Session",
+                          .credentials = cluster_.caller(),
                           .on_message = [self](const std::string& message, LogIndex) { self->on_response(message); },
                           .on_finish = [self](const net::GrpcStatus&) { self->on_stream_lost(); },
                           .on_broken = [self] { self->on_stream_lost(); }});

@@ -131,6 +131,7 @@ void MoveClient::end_task(Instant now, Region* region, const std::string& task, 
     request.mutable_failed()->set_queue(kMovingQueue);
     request.mutable_failed()->set_task(task);
     request.mutable_failed()->set_token(token);
+    request.mutable_failed()->set_error(kOwnFailure);
     (void)session_->submit_queue_request(now, std::move(request));
     return;
   }

@@ -109,7 +109,7 @@ class MoveRun final : private env::Clock {
     });
     for (std::optional<Region>& region : regions_) {
       region->step();
-      check_.violate(region->idle_worker_violation());
+      check_.violate(region->work_violation());
     }
     check_.check_states({&state(0), &state(1)});
     for (size_t side = 0; side < reachable_.size(); ++side) {

@@ -76,7 +76,7 @@ class NativeHolder final : public NameHolder, private SessionLink::Client {
     lease = core_->id();
     const size_t node = link_->node();
     must_be_free_ = is_alone_ && context_.cluster.service(node) != nullptr &&
-                    context_.cluster.server(node)->replica()->feature_level() == kFeatureLevelMax;
+                    context_.cluster.server(node)->replica()->feature_level() >= kClaimsFeatureLevel;
     if (role.kind == HolderRole::Kind::kElection) {
       operation_ = core_->campaign(now(), role.name, "", 0);
     } else if (role.kind == HolderRole::Kind::kMember) {

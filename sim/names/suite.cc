@@ -11,6 +11,7 @@
 #include "coordination/common/recipe.h"
 #include "etcd/rpc.pb.h"
 #include "sim/names/holders.h"
+#include "sim/names/team.h"
 #include "sim/node/node_suite.h"
 #include "sim/run/swarm.h"
 
@@ -23,14 +24,14 @@ using std::chrono::seconds;
 class NestedNames final : public Workload {
  public:
   // With `forces_release`, the operator uses the call that deletes a claim after one TTL.
-  NestedNames(World& world, NodeCluster& cluster, bool forces_release, RunResult& result)
+  NestedNames(World& world, NodeCluster& cluster, bool forces_release, bool has_team, RunResult& result)
       : context_{.world = world,
                  .cluster = cluster,
                  .result = result,
                  .on_granted = [this](const NameHolder& holder) { check_exclusion(holder); }},
         cluster_(cluster),
         random_(world.decisions().generator("names")),
-        forces_release_(forces_release) {
+        forces_release_(forces_release), has_team_(has_team) {
     // The usual checkers know neither these clients nor their names.
     cluster.check().clear_observers();
     using enum HolderRole::Kind;
@@ -56,7 +57,11 @@ class NestedNames final : public Workload {
 
   void start() override {
     if (random_.chance(1, 3)) crowd_batches_left_ = kCrowdBatches;
-    step();
+    if (!has_team_) return step();
+    set_up_team(context_.world, cluster_, [this] {
+      cluster_.caller() = {.certificate = kTeamApplication};
+      step();
+    });
   }
   void begin_liveness_phase() override { healed_at_ = context_.world.now(); }
   [[nodiscard]] std::string describe_pending_work() const override {
@@ -108,12 +113,15 @@ class NestedNames final : public Workload {
     const size_t node = cluster_.pick_server();
     const NameHolder& other = *holders_[random_.below(holders_.size())];
     NodeCluster::CallId call = 0;
+    const Credentials holders = cluster_.caller();
+    if (has_team_) cluster_.caller() = {.certificate = random_.chance(1, 3) ? kTeamGuest : kTeamColleague};
+    const std::string by = has_team_ ? " broken by " + cluster_.caller().certificate : " broken";
     if (victim.role.kind == HolderRole::Kind::kElection && other.role.name == victim.role.name) {
       v1::BreakTerm request;
       request.set_name(victim.role.name);
       request.set_token(victim.token);
       request.set_to(other.lease);
-      call = cluster_.call(node, "/conclave.v1.Elections/Break", request, count_if_ok("terms broken"));
+      call = cluster_.call(node, "/conclave.v1.Elections/Break", request, count_if_ok("terms" + by));
     } else {
       // ForceRelease has the same two fields.
       v1::BreakLock request;
@@ -121,8 +129,9 @@ class NestedNames final : public Workload {
       request.set_token(victim.token);
       const bool listens = !victim.role.is_deaf && victim.role.kind != HolderRole::Kind::kEtcdLock;
       call = cluster_.call(node, forces_release_ ? "/conclave.v1.Locks/ForceRelease" : "/conclave.v1.Locks/Break",
-                           request, count_if_ok(listens ? "willing holders broken" : "deaf holders broken"));
+                           request, count_if_ok((listens ? "willing holders" : "deaf holders") + by));
     }
+    cluster_.caller() = holders;
     context_.world.scheduler().schedule(context_.world.now() + random_.exponential(seconds(10)),
                                         [this, call] { cluster_.cancel(call); });
   }
@@ -131,7 +140,7 @@ class NestedNames final : public Workload {
   void overwrite_claim(const NameHolder& victim) {
     const size_t node = cluster_.pick_server();
     if (!victim.is_working() || cluster_.service(node) == nullptr ||
-        cluster_.server(node)->replica()->feature_level() < kFeatureLevelMax)
+        cluster_.server(node)->replica()->feature_level() < kClaimsFeatureLevel)
       return;
     etcdserverpb::PutRequest request;
     request.set_key(coordination::claim_key(victim.role.name, LeaseId(victim.lease)));
@@ -153,7 +162,7 @@ class NestedNames final : public Workload {
     }
   }
 
-  NodeCluster::Done count_if_ok(const char* what) {
+  NodeCluster::Done count_if_ok(const std::string& what) {
     return [this, what](const NodeResponse& answer) { context_.result.counts[what] += answer.is_ok() ? 1 : 0; };
   }
 
@@ -175,6 +184,7 @@ class NestedNames final : public Workload {
   NodeCluster& cluster_;
   Random random_;
   const bool forces_release_;
+  const bool has_team_;
   std::array<std::string, 5> names_{"a", "a/b", "a/b/c", "a/b/d", "a/e"};
   std::vector<std::unique_ptr<NameHolder>> holders_;
   std::map<std::string, Job> overwritten_;  // by the claim's key
@@ -190,9 +200,9 @@ RunResult run_names(RunContext& context) {
   NodeKnobs knobs;
   knobs.storage.segment_bytes = uint64_t{1} << 20;
   knobs.replica.snapshot_threshold_bytes = uint64_t{128} << 10;
-  knobs.workloads.push_back(workload<NestedNames>(context.setting("force-release", 0) != 0));
+  knobs.workloads.push_back(workload<NestedNames>(context.setting("force-release", 0) != 0, context.seed % 3 == 1));
   if (context.seed % 3 == 0) {
-    knobs.old_feature_level = kFeatureLevelMax - 1;
+    knobs.old_feature_level = kClaimsFeatureLevel - 1;
     knobs.rolling_upgrade_after = context.time / 2;
   }
   return run_workloads(context, parameters, knobs, std::nullopt);
@@ -205,7 +215,7 @@ void add_names_suite() {
              .description = "nested names of locks, elections, groups and queues, and breaks of deaf holders",
              .run = &run_names,
              .expected_counts = {"batches of older keys", "clashes refused", "deaf holders broken", "leases taken away",
-                                 "puts of claims", "tasks put", "terms broken", "willing holders broken"},
+                                 "puts of claims", "tasks put", "terms broken", "willing holders broken", "deaf holders broken by deploy", "terms broken by deploy", "willing holders broken by guest"},
              .default_last_seed = 100});
 }
 

@@ -47,7 +47,7 @@ void add_namespaces_suite() {
     suite.expected_counts.push_back(fmt::format("refused by a limit: {}", path));
     suite.expected_counts.push_back(fmt::format("within a limit: {}", path));
   }
-  suite.coverage_mark_files = {"src/api/namespaces/"};
+  suite.coverage_mark_files = {"src/api/admission/fair_writes.cc", "src/api/admission/limiter.cc"};
   suite.default_last_seed = 60;
   add_suite(std::move(suite));
 }

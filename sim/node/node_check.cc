@@ -171,6 +171,7 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
     check_not_expired_late(lease, now);
   }
   for (Observer* observer : observers_) observer->on_command_end();
+  report_violation(attempts_.look(keyspace::KeyspaceView(keyspace), /*do_crashes_count=*/false));
   for (auto& send : std::exchange(held_sends_, {})) send();
 }
 

@@ -29,6 +29,7 @@ namespace conclave::v1 {
 class SessionRequest;
 class SessionResponse;
 }  // namespace conclave::v1
+#include "sim/queues/attempts_check.h"
 
 namespace conclave::sim {
 
@@ -192,6 +193,7 @@ class NodeCheck {
 
   const Options options_;
   std::vector<Observer*> observers_;
+  AttemptsCheck attempts_;
   std::string violation_;
   bool has_silent_loss_ = false;
   std::map<uint64_t, ServerDiskState> disks_;

@@ -318,6 +318,7 @@ void NodeCluster::run_on_service(size_t node, std::function<void(ServiceHost&)> 
 // The call is opened at once, so that it is broken if the server stops while the request is on its way.
 bool NodeCluster::start_call(size_t node, CallId id, ServiceCall call, const Request& request) {
   if (service(node) == nullptr) return false;
+  call.credentials = caller_;
   service(node)->open(id, std::move(call));
   run_on_service(node, [id, message = request.SerializeAsString()](ServiceHost& host) {
     host.send(id, message);

@@ -112,6 +112,8 @@ class NodeCluster final : public Host {
   // Makes a unary call. `done` may be empty, and never runs if the server is down or stops.
   CallId call(size_t node, std::string_view path, const Request& request, Done done = {});
   void cancel(CallId id);
+  // Who makes the calls and opens the streams of sessions from now on.
+  [[nodiscard]] Credentials& caller() { return caller_; }
   void set_client_reading(CallId id, bool is_reading);
   // These two are for a client that drives a stream of requests itself. service() is null if the server is down.
   [[nodiscard]] ServiceHost* service(size_t node);
@@ -209,6 +211,7 @@ class NodeCluster final : public Host {
   // No new membership change starts before this time, because an unanswered one may still take effect.
   Instant next_membership_change_at_{};
   std::map<CallId, size_t> open_calls_;  // the machine of each call whose client still waits
+  Credentials caller_ = root_credentials();
   CallId last_call_id_ = 0;
   uint64_t completed_write_count_ = 0;
   uint64_t value_counter_ = 0;

@@ -59,7 +59,7 @@ RunResult run_hostile(RunContext& context) {
 void add_raft_suites() {
   Suite raft{.name = "raft", .description = "Raft alone under every kind of fault", .run = &run_raft};
   raft.expected = SwarmLimits::everything().allowed;
-  raft.coverage_mark_files = {"src/raft/", "sim/minimal_log", "sim/snapshot_store", "sim/raft_"};
+  raft.coverage_mark_files = {"src/raft/", "sim/raft/minimal_log", "sim/raft/snapshot_store", "sim/raft/raft_"};
   // These marks are reached only when several faults coincide.
   raft.rare_coverage_marks = {"snapshot_ends_in_hole",
                               "sim_raft_silent_loss_believed",

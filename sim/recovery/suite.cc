@@ -79,7 +79,7 @@ class RecoveryRun final : private env::Clock {
         if (has_faults) inject_faults();
         act_as_other_users();
         region_->step();
-        check_.violate(region_->idle_worker_violation());
+        check_.violate(region_->work_violation());
         check_.check_state(now_, region_->newest_keyspace());
         check_.violate(administrator_.step(now_, *region_, has_faults));
       }

@@ -31,7 +31,7 @@ std::vector<keyspace::KeyValue> keys_with_prefix(const keyspace::View& view, con
 }
 
 // Returns an empty string if no task is sure to be startable.
-std::string find_startable_task(const keyspace::View& view, const std::string& queue) {
+std::string find_startable_task(const keyspace::View& view, const std::string& queue, bool may_be_last_retry) {
   const std::optional<keyspace::KeyValue> declared = view.get(coordination::queue_key(queue));
   if (!declared) return {};
   const v1::QueueSettings settings = coordination::decode_queue_settings(declared->value);
@@ -42,6 +42,9 @@ std::string find_startable_task(const keyspace::View& view, const std::string& q
   const std::vector<keyspace::KeyValue> tasks = keys_with_prefix(view, queue + '/');
   std::set<ByteView> busy_keys;
   for (const keyspace::KeyValue& task : tasks) {
+    // The record lacks a crash until the task starts again.
+    const uint32_t attempts = coordination::task_record(view, queue, task).attempts + 1;
+    if (!may_be_last_retry && attempts + 1 >= coordination::attempts_max_of(settings)) busy_keys.insert(key_of(task.key));
     if (view.get(coordination::concat({kOwnershipKeyPrefix, task.key})) || coordination::is_delayed(view, queue, task))
       busy_keys.insert(key_of(task.key));
   }
@@ -58,9 +61,9 @@ void IdleWorkerCheck::look(Instant now, const keyspace::View& view) {
   next_look_at_ = now + kIdleLookInterval;
   std::map<std::string, Instant> before = std::exchange(waiting_since_, {});
   if (now < faults_end_at_) return;
-  const auto is_idle = [&](const std::string& worker, LeaseId lease) {
+  const auto is_idle = [&](const std::string& worker, LeaseId lease, int rests = 1) {
     const auto busy = busy_at_.find(worker);
-    return (busy == busy_at_.end() || now > busy->second + kLongestRest) &&
+    return (busy == busy_at_.end() || now > busy->second + rests * kLongestRest) &&
            view.system_record(fmt::format("away/{:x}", lease.value())) == nullptr;
   };
   const auto note = [&](const std::string& work, const std::string& worker) {
@@ -73,7 +76,8 @@ void IdleWorkerCheck::look(Instant now, const keyspace::View& view) {
   view.scan_records(coordination::kConsumerRecordPrefix, {}, SIZE_MAX, [&](ByteView, const keyspace::Record& record) {
     coordination::ConsumerRecord consumer;
     if (!decode(record.value, consumer) || !is_idle(consumer.worker, record.lease)) return true;
-    for (const std::string& queue : consumer.queues) note(find_startable_task(view, queue), consumer.worker);
+    const bool takes_last_retry = is_idle(consumer.worker, record.lease, 10);
+    for (const std::string& queue : consumer.queues) note(find_startable_task(view, queue, takes_last_retry), consumer.worker);
     return true;
   });
   view.scan_records(coordination::kWorkerRecordPrefix, {}, SIZE_MAX, [&](ByteView key, const keyspace::Record& record) {

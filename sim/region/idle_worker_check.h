@@ -1,5 +1,6 @@
 // Checks that no work waits beside an idle worker. While the leader is stable, no task or item that could start may
-// wait beside a connected worker whose name has had no work, and so no failure, for over a minute.
+// wait beside a connected worker whose name has had no work, and so no failure, for over a minute. A task's last
+// retry may wait for ten.
 #pragma once
 
 #include <algorithm>

@@ -106,7 +106,7 @@ void Region::start(Server& server) {
 }
 
 void Region::crash(size_t server) {
-  idle_workers_.excuse_until(clock_.now());
+  faults_end_at_ = std::max(faults_end_at_, clock_.now());
   std::erase_if(calls_, [server](const std::shared_ptr<RegionCall>& call) {
     if (call->server_ != server) return false;
     call->cancel();
@@ -127,7 +127,10 @@ Region::~Region() {
 
 void Region::step() {
   const Instant now = clock_.now();
-  idle_workers_.look(now, keyspace::KeyspaceView(newest_keyspace()));
+  const keyspace::KeyspaceView view(newest_keyspace());
+  idle_workers_.excuse_until(faults_end_at_);
+  idle_workers_.look(now, view);
+  attempts_violation_ += attempts_.look(view, crashes_excused_for_ && now > faults_end_at_ + *crashes_excused_for_);
   for (const node::testing::SentFrame& frame : std::exchange(frames_, {})) {
     const Server& to = *servers_[index_of(frame.to)];
     if (now < std::max(servers_[index_of(frame.from)]->cut_off_until, to.cut_off_until)) continue;
@@ -168,7 +171,7 @@ std::optional<std::string> Region::find_disagreement(size_t server) {
 
 void Region::cut_off(size_t server, Instant until) {
   servers_[server]->cut_off_until = until;
-  idle_workers_.excuse_until(until);
+  faults_end_at_ = std::max(faults_end_at_, until);
 }
 
 std::shared_ptr<RegionCall> Region::open(size_t server, std::string_view path, bool is_root) {

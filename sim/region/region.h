@@ -13,6 +13,7 @@
 #include "keyspace/keyspace.h"
 #include "net/server.h"
 #include "node/testing/stepped_server.h"
+#include "sim/queues/attempts_check.h"
 #include "sim/region/idle_worker_check.h"
 
 namespace conclave::sim {
@@ -79,8 +80,10 @@ class Region {
   // Proposes it, unless it has been done. Returns whether it has.
   bool make_standby_a_spare();
   [[nodiscard]] std::optional<std::string> find_disagreement(size_t server);
-  // Returns an empty string unless work has waited beside an idle worker.
-  [[nodiscard]] const std::string& idle_worker_violation() const { return idle_workers_.violation(); }
+  // Returns an empty string unless work has waited beside an idle worker, or a task has had too many attempts.
+  [[nodiscard]] std::string work_violation() const { return idle_workers_.violation() + attempts_violation_; }
+  // For a suite whose workers never close their sessions, and whose outages excuse a crash for at most `excused_for`.
+  void count_crashes(Duration excused_for) { crashes_excused_for_ = excused_for; }
   // Drops the frames to and from the server until then. Its clients still reach it.
   void cut_off(size_t server, Instant until);
   // The server loses its calls and the writes that are not durable yet, and starts again at once.
@@ -109,6 +112,10 @@ class Region {
   std::vector<std::unique_ptr<Server>> servers_;
   std::vector<std::shared_ptr<RegionCall>> calls_;
   IdleWorkerCheck idle_workers_;
+  AttemptsCheck attempts_;
+  std::string attempts_violation_;
+  std::optional<Duration> crashes_excused_for_;
+  Instant faults_end_at_ = clock_.now();
 };
 
 }  // namespace conclave::sim

@@ -119,7 +119,7 @@ class ScheduleOperator final : public Workload {
     v1::UpdateSchedule request;
     request.set_name(name_of(number));
     request.set_reset(resets);
-    // Access control may have been switched on since the schedule was created.
+    // Another workload may have taken the creator's rights away.
     request.set_take_over(is_healed_ && cluster_.has_own_clients());
     if (paused) request.mutable_settings()->set_paused(*paused);
     if (!paused && !resets) request.mutable_settings()->set_value("=" + cluster_.next_value());

@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "sim/queues/attempts_check.h"
 #include "sim/schedules/check.h"
 
 namespace conclave::sim {
@@ -55,6 +56,7 @@ void VisitingWorker::finish(const v1::SessionIdentity& identity, const v1::Owned
   } else if (percent < 90) {
     v1::FailedRequest request;
     request.mutable_failed()->set_do_not_retry(percent < 75);
+    request.mutable_failed()->set_error(kOwnFailure);
     send("/conclave.v1.Queues/Failed", request, *request.mutable_failed());
   }
 }

@@ -20,6 +20,7 @@ Fleet::Fleet(const RunContext& context, RunResult& result)
   keyspace::Keyspace empty;
   empty.skip(LogIndex(1));
   region_.emplace(static_cast<env::Clock&>(*this), save_state(empty), random_.next());
+  region_->count_crashes(FleetWorker::kTtl + std::chrono::seconds(10));
   run_for(std::chrono::seconds(5));
 }
 
@@ -40,7 +41,7 @@ void Fleet::trace(const std::string& line) const {
 void Fleet::step() {
   now_ += kFleetStep;
   region_->step();
-  if (const std::string& why = region_->idle_worker_violation(); !why.empty()) require(false, why);
+  if (const std::string why = region_->work_violation(); !why.empty()) require(false, why);
   for (FleetWorker& worker : workers_) worker.step(now_, *region_);
 }
 

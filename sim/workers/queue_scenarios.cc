@@ -54,8 +54,8 @@ void run_beside_bad_workers(Fleet& fleet, Duration task_time) {
   v1::QueueSettings settings;
   if (random.chance(1, 3)) settings.set_running_per_key_max(static_cast<uint32_t>(1 + random.below(3)));
   const bool has_second_bad_worker = random.coin();
-  // Each bad worker may cost a lone task three attempts before it is known.
-  if (!has_second_bad_worker && random.coin()) settings.set_attempts(5);
+  // While the others are full, a bad worker uses up a lone task's ten attempts in a quarter of an hour.
+  if (task_time > 5min || has_second_bad_worker) settings.set_attempts(1000);
   create_fleet_queue(fleet, settings);
   const std::vector<FleetWorker*> healthy = add_queue_workers(fleet, 1 + random.below(2), task_time);
   const auto add_bad_worker = [&](const char* name) {
@@ -79,8 +79,7 @@ void run_beside_bad_workers(Fleet& fleet, Duration task_time) {
   fleet.require_for(fleet.random_time(task_time / 2), has_no_dead);
   if (has_second_bad_worker) add_bad_worker("bad2");
   fleet.require_for(fleet.random_time(task_time / 4), has_no_dead);
-  // Servers that restart count a crash loop anew.
-  if (!settings.has_attempts() && random.coin()) fleet.change_leader();
+  if (random.coin()) fleet.change_leader();
   for (FleetWorker* const worker : healthy) worker->traits.task_time = 1s;
   fleet.require_within(task_time + 30min, [&]() -> std::string {
     uint64_t done = 0;
@@ -109,7 +108,7 @@ void bad_workers_beside_long_tasks(Fleet& fleet) {
 void bad_workers_beside_a_backlog(Fleet& fleet) {
   Random& random = fleet.random();
   v1::QueueSettings settings;
-  settings.set_attempts(std::array{2U, 5U, 10U}.at(random.below(3)));
+  settings.set_attempts(std::array{3U, 5U, 10U}.at(random.below(3)));
   create_fleet_queue(fleet, settings);
   const std::vector<FleetWorker*> healthy = add_queue_workers(fleet, 2, 1s);
   put_tasks(fleet, "k", 200);
@@ -143,7 +142,7 @@ void bad_workers_beside_a_backlog(Fleet& fleet) {
 
   for (FleetWorker* const worker : bad) worker->traits.is_broken = false;
   fleet.run_for(1min);
-  put_tasks(fleet, "late", bad.size());
+  put_tasks(fleet, "late", bad.size() + healthy.size());
   fleet.require_within(
       3s, [&] { return describe_fleet_queue(fleet).set_aside().empty() ? "" : "a mended worker stays set aside"; });
 }

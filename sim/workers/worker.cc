@@ -114,6 +114,7 @@ void FleetWorker::report(Instant now, const std::string& name, const Job& job) {
     message.set_token(job.token);
   };
   job.fails ? fill(*request.mutable_failed()) : fill(*request.mutable_done());
+  if (job.fails) request.mutable_failed()->set_error(kOwnFailure);
   ++(job.fails ? failure_count_ : done_count_);
   reports_[session_->submit_queue_request(now, std::move(request))] = {name, job.token};
 }

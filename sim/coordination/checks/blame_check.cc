@@ -109,9 +109,6 @@ void BlameCheck::on_failed(const Step& step, const Name& name, const QueueHistor
   Attempts& attempts = attempts_[name];
   ++attempts.failures;
   if (was_quota_ever_tight_) return;
-  if (!failed.do_not_retry() && attempts_allowed(name, task).most > 1 &&
-      history_.may_be_set_aside(name.first, owner.lease))
-    return;
   ++attempts.certain;
   if (!step.is_dead_lettered(name) && !may_be_unable_to_die(name) &&
       (failed.do_not_retry() || attempts.certain >= attempts_allowed(name, task).most)) {

@@ -136,8 +136,11 @@ std::string QueueLimitsCheck::describe_pending_assignment() const {
     for (const auto& [name, since] : ready_since_) {
       if (std::ranges::count(consumer.queues, name.first) == 0 || is_held_back(name, history_.tasks().at(name)))
         continue;
-      // Before level 10, a last attempt waits for a worker that is not set aside.
-      if (history_.feature_level() < kWorkersFeatureLevel && may_pass_over(lease, name)) continue;
+      // A worker that is set aside gets a last retry only every few minutes.
+      const double attempts_max = history_.settings(name.first).get("attempts");
+      const bool may_be_last = history_.tasks().at(name).is_legacy ||
+                               blame_.attempts_of(name).possible() + 1 >= (attempts_max == 0 ? 10 : attempts_max);
+      if (may_be_last && may_pass_over(lease, name)) continue;
       return fmt::format("{} of {} waits, and session {:x} has room", name.second, name.first, lease.value());
     }
   }
