@@ -12,7 +12,7 @@ REQUESTS ?= 200000
 SEED ?= 1
 
 .PHONY: help setup build package server-packages test nightly release-check interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks \
-  bench fuzz asan tsan tidy format btrfs plain planted digests differential kubernetes control-plane helm streams links year fencing \
+  cold-demo fuzz asan tsan tidy format btrfs plain planted digests differential kubernetes control-plane helm streams links year fencing \
   frameworks endurance old-age machine pods power-cuts virtual-threads clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
@@ -50,7 +50,7 @@ format:
 nightly:
 	@tools/nightly.py $(if $(FOR),--for $(FOR)) $(ONLY)
 
-## make release-check  the nightly steps that a release needs, in about four hours; it resumes, and takes FOR and ONLY too
+## make release-check  the nightly steps that a release needs, within six hours; it resumes, and takes FOR and ONLY too
 release-check:
 	@tools/nightly.py --release $(if $(FOR),--for $(FOR)) $(ONLY)
 
@@ -146,9 +146,11 @@ soak:
 benchmarks:
 	$(call release,all,conclave benchmarks)
 
-## make bench     every benchmark, as tables
-bench: benchmarks
-	@tools/measure/bench.sh
+## make cold-demo  ./demo in a fresh clone, without a compiler cache
+cold-demo:
+	rm -rf build/cold-demo && git clone --quiet . build/cold-demo
+	time CCACHE_DISABLE=1 build/cold-demo/demo
+	rm -rf build/cold-demo
 
 ## make fuzz      each fuzz target for 60 s, or one: ONLY=fuzz_access
 fuzz: setup

@@ -46,7 +46,7 @@ add_test(NAME house.messages COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/too
 add_test(NAME house.reasons_generator COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/build/reasons_test.py)
 add_test(NAME house.error_texts COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/lint/error_texts.py)
 add_test(NAME house.error_texts_check COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/lint/error_texts_test.py)
-add_test(NAME house.nightly COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/nightly_test.py)
+add_test(NAME house.nightly COMMAND env BUILD=${CMAKE_BINARY_DIR} /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/nightly_test.py)
 add_test(NAME house.soak COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/soak_test.py)
 add_test(NAME house.test_summary COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/test/test_summary_test.py)
 add_test(NAME house.compare COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/compare_test.py)

@@ -38,8 +38,10 @@ THREADED_FOLDERS = ("cli", "client", "net", "server")
 # Between them, these use every thread of a server: the log, snapshots, backups, TLS, passwords and the history.
 FEW_SERVER_TESTS = ("commands.history", "interop.access.Verbs", "interop.etcdctl.LeaderKilledTls", "interop.membership.Replace",
                     "oncall.backup", "python_client.conformance.threads.Faults")
-# What `make release-check` runs, by the beginnings of the steps' names. It must fit into four hours on two cores.
-RELEASE_STEPS = ("tests.seeds", *(f"{preset}.{part}" for preset in ("asan", "tsan") for part in (*THREADED_FOLDERS, "real_servers")),
+# What `make release-check` runs, by the beginnings of the steps' names. It must fit into six hours on two cores.
+RELEASE_STEPS = ("tests.seeds", "tests.others", "asan.wal", "asan.raft", "asan.keyspace", "fuzz.wal", "power-cuts", "cold-demo",
+                 *(f"planted.{group}" for group in ("raft", "wal", "crash", "node", "layers", "guesses")),
+                 *(f"{preset}.{part}" for preset in ("asan", "tsan") for part in (*THREADED_FOLDERS, "real_servers")),
                  "upgrade", "streams", "links", "kubernetes", "control-plane", "helm", "old-age")
 LOG_LINES_SHOWN = 30
 # A step that is stopped has this long to end its servers, before it is killed.
@@ -100,6 +102,7 @@ def all_steps() -> Iterator[Step]:
     for target in sorted(ROOT.glob("fuzz/fuzz_*.cc")):
         inputs = (*code_below("server"), "fuzz/", "tools/test/fuzz.sh")
         yield Step(target.stem.replace("_", ".", 1), f"make fuzz ONLY={target.stem}", inputs)
+    yield Step("cold-demo", "make cold-demo", (*ALL_CODE, "demo"))
     yield Step("upgrade", "make upgrade", ALL_CODE)
     yield Step("kubernetes", "make kubernetes", ALL_CODE)
     yield Step("control-plane", "make control-plane", ALL_CODE)

@@ -163,6 +163,17 @@ class Inputs(unittest.TestCase):
         for name in nightly.RELEASE_STEPS:
             self.assertTrue(any(step.startswith(name) for step in steps), name)
 
+    def test_each_step_names_only_real_files_and_targets(self):
+        targets = re.findall(r"^([a-z0-9 -]+):", (nightly.ROOT / "Makefile").read_text(), re.MULTILINE)
+        for step in nightly.all_steps():
+            self.assertEqual([name for name in step.inputs if not (nightly.ROOT / name).exists()], [], step.name)
+            if step.command.startswith("make "):
+                self.assertIn(step.command.split()[1], " ".join(targets).split())
+
+    def test_the_few_tests_of_real_servers_exist(self):
+        listed = subprocess.check_output(["ctest", "-N", "--test-dir", os.environ.get("BUILD", nightly.ROOT / "build/release")], text=True)
+        self.assertEqual(set(nightly.FEW_SERVER_TESTS) - set(listed.split()), set())
+
     def test_the_few_tests_of_real_servers_build_only_the_server(self):
         (step,) = (step for step in nightly.all_steps() if step.name == "tsan.real_servers")
         commands = subprocess.check_output(f"{step.command} --dry-run", shell=True, cwd=nightly.ROOT, text=True)

@@ -298,6 +298,19 @@ struct Summary {
   std::vector<std::string> coverage_gaps;
 };
 
+// Returns a path or a rare mark of the suite that matches no mark, or an empty string.
+std::string stale_demand_of(const Suite& suite) {
+  const std::vector<const Mark*> marks = sorted_marks();
+  for (const std::string& path : suite.coverage_mark_files) {
+    if (std::ranges::none_of(marks, [&](const Mark* mark) { return std::string_view(mark->file).contains(path); }))
+      return path;
+  }
+  for (const std::string& name : suite.rare_coverage_marks) {
+    if (std::ranges::none_of(marks, [&](const Mark* mark) { return mark->name == name; })) return name;
+  }
+  return {};
+}
+
 Summary summarize(const RangeOptions& options, const std::map<uint64_t, RunResult>& results) {
   Summary sum;
   Digest digest;
@@ -523,6 +536,11 @@ std::vector<Decision> decisions_before_crash(const RangeOptions& options, uint64
 }
 
 Verdict run_range(const RangeOptions& options) {
+  // Even a short range checks this, so that a file which moves does not take its demands with it unnoticed.
+  if (const std::string demand = stale_demand_of(*options.suite); !demand.empty()) {
+    fmt::print("FAILED: the suite {} names '{}', which matches no mark\n", options.suite->name, demand);
+    return Verdict::kCoverage;
+  }
   const auto began = std::chrono::steady_clock::now();
   const std::map<uint64_t, RunResult> results = run_workers(options);
   const auto wall = std::chrono::duration_cast<std::chrono::milliseconds>(std::chrono::steady_clock::now() - began);

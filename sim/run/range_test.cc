@@ -113,6 +113,14 @@ TEST(Range, QuietRunsAndMissingFaultsFailCoverage) {
   EXPECT_EQ(run(8, 8, 1, false, true).verdict, Verdict::kOk);
 }
 
+TEST(Range, ADemandThatMatchesNoMarkFails) {
+  for (const auto demands : {&Suite::coverage_mark_files, &Suite::rare_coverage_marks}) {
+    Suite suite = kSuite;
+    (suite.*demands).emplace_back("moved_away");
+    EXPECT_EQ(run_range({.suite = &suite, .first = 8, .last = 8}), Verdict::kCoverage);
+  }
+}
+
 TEST(Range, ReportsDecisionsFiredBeforeACrash) {
   RangeOptions options{.suite = &kSuite};
   EXPECT_EQ(decisions_before_crash(options, 3), (std::vector<Decision>{{"test.kill", 0, 0}}));

@@ -11,12 +11,27 @@ import tempfile
 import unittest
 
 from harness import ROOT, cluster, suite
-from harness.go_tools import CLIENT, environment, go, require
+from harness.go_tools import CLIENT, QUICKLY, environment, go, require
 from harness.guides import check_mailer
 
 HERE = ROOT / "tests/go"
 
-# isort: split
+# Vetting these compiles all of etcd's server, or of CoreDNS.
+LARGE_MODULES = {"tests/robustness/go", "tests/discovery/go", "tools/etcd"}
+
+
+def modules_of_the_tree():
+    """Those that only pin the versions of other people's programs have no source."""
+    files = [pathlib.Path(name) for name in subprocess.check_output(["git", "ls-files", "*.go"], cwd=ROOT, text=True).splitlines()]
+    nearest = {next((str(folder) for folder in file.parents if (ROOT / folder / "go.mod").exists()), None) for file in files}
+    return nearest - {None}
+
+
+def vet(modules):
+    assert modules and modules <= modules_of_the_tree(), modules
+    for module in sorted(modules):
+        require(ROOT / module)
+        go(ROOT / module, "vet", QUICKLY, "./...")
 
 
 class Library(unittest.TestCase):
@@ -30,11 +45,13 @@ class Library(unittest.TestCase):
                             "env", "GORACE=atexit_sleep_ms=0", f"{directory}/shop"], check=True, timeout=600)
 
     def test_vet_finds_nothing(self):
-        for module in CLIENT, CLIENT / "gocronlock":
-            go(module, "vet", "./...")
+        vet(modules_of_the_tree() - LARGE_MODULES)
 
 
 class SlowBuilds(unittest.TestCase):
+    def test_vet_finds_nothing(self):
+        vet(LARGE_MODULES)
+
     def test_staticcheck_finds_nothing(self):
         require(HERE)
         with tempfile.TemporaryDirectory() as directory:

@@ -24,8 +24,8 @@ HERE = pathlib.Path(__file__).resolve().parent
 MODULE = "k8s.io/apiserver"
 VERSION = "v0.37.4"
 PACKAGE = "./pkg/storage/etcd3"
-# What cannot pass against a server of ours, and why. One that passes all the same is an error: it belongs here no more.
-LEFT_OUT: dict[str, str] = {}
+# It allows a server 100 ms for two writes, which that may miss while others use the machine.
+IMPATIENT_TEST = "TestCompact"
 
 
 def unpack(build: pathlib.Path) -> pathlib.Path:
@@ -115,40 +115,30 @@ def run(options: argparse.Namespace, place: pathlib.Path, pattern: str) -> Resul
 
 
 def run_again(options: argparse.Namespace, place: pathlib.Path, results: Results) -> None:
-    """Some tests allow a server 100 ms for a write, which it may miss while others use the machine: once more, those alone."""
-    failed = [name for name in results.failed() if name not in LEFT_OUT]
-    groups = {name.partition("/")[0] for name in failed}
-    if not groups:
+    """Any other failure stands, because a second try could excuse a rare lost event."""
+    if results.failed() != [IMPATIENT_TEST]:
         return
-    second = run(options, place, f"^({'|'.join(sorted(groups))})$")
+    second = run(options, place, f"^{IMPATIENT_TEST}$")
     results.ends.update(second.ends)
     results.output.update(second.output)
-    still = results.failed()
-    if not still:
+    if not results.failed():
         results.package = second.package
-    for name in failed:
-        if name not in still:
-            print(f"  failed among the others, passed alone: {name}")
+        print(f"  failed among the others, passed alone: {IMPATIENT_TEST}")
 
 
-def report(results: Results, is_all: bool) -> int:
+def report(results: Results) -> int:
     leaves = results.leaves()
     failed = results.failed()
-    unexpected = [name for name in failed if name not in LEFT_OUT]
-    gone = [name for name in LEFT_OUT if name not in failed and (is_all or name in leaves)]
-    for name in unexpected:
-        print(f"\n=== {name}\n{''.join(results.output.get(name, []))}")
-    count = {end: sum(each == end for each in leaves.values()) for end in ("pass", "fail", "skip")}
-    print(f"{MODULE} {VERSION}, {PACKAGE}: {count['pass']} passed, {len(unexpected)} failed, {count['fail'] - len(unexpected)} left out, "
-          f"{count['skip']} skipped by themselves")
     for name in failed:
-        print(f"  {'failed' if name in unexpected else 'left out'}: {name}" + (f": {LEFT_OUT[name]}" if name in LEFT_OUT else ""))
-    for name in gone:
-        print(f"  listed as left out, but it does not fail: {name}")
+        print(f"\n=== {name}\n{''.join(results.output.get(name, []))}")
+    count = {end: sum(each == end for each in leaves.values()) for end in ("pass", "skip")}
+    print(f"{MODULE} {VERSION}, {PACKAGE}: {count['pass']} passed, {len(failed)} failed, {count['skip']} skipped by themselves")
+    for name in failed:
+        print(f"  failed: {name}")
     if not leaves or (results.package != "pass" and not failed):
         print("".join(results.output.get("", [])) + "the tests did not run to their end")
         return 1
-    return 1 if unexpected or gone else 0
+    return 1 if failed else 0
 
 
 def main() -> int:
@@ -166,7 +156,7 @@ def main() -> int:
     except current_go.Missing as missing:
         print(missing)
         return SKIPPED
-    return report(results, not options.run)
+    return report(results)
 
 
 if __name__ == "__main__":
