@@ -51,31 +51,7 @@ if(TARGET conclave_net AND TARGET conclave_proto)
   conclave_binary(bench_connections SOURCES bench_connections.cc DEPENDS conclave_net conclave_proto CLI11::CLI11)
 endif()
 
-# Compares unary calls with gRPC C++. The benchmark is skipped if that library is not
-# installed.
-find_library(GRPCXX grpc++)
-find_program(GRPC_CPP_PLUGIN grpc_cpp_plugin)
-if(TARGET conclave_net AND GRPCXX AND GRPC_CPP_PLUGIN)
-  find_library(GRPC grpc REQUIRED)
-  find_library(GPR gpr REQUIRED)
-  find_library(ABSL_SYNCHRONIZATION absl_synchronization REQUIRED)  # needed by gRPC's headers
-  set(bench_gen ${CMAKE_BINARY_DIR}/gen/bench)
-  file(MAKE_DIRECTORY ${bench_gen})
-  set(bench_gen_sources ${bench_gen}/grpc_echo.pb.cc ${bench_gen}/grpc_echo.grpc.pb.cc)
-  add_custom_command(
-    OUTPUT ${bench_gen_sources} ${bench_gen}/grpc_echo.pb.h ${bench_gen}/grpc_echo.grpc.pb.h
-    COMMAND protobuf::protoc --cpp_out=${bench_gen} --grpc_out=${bench_gen}
-            --plugin=protoc-gen-grpc=${GRPC_CPP_PLUGIN} -I ${CMAKE_CURRENT_SOURCE_DIR} grpc_echo.proto
-    DEPENDS grpc_echo.proto
-    VERBATIM)
-  add_library(bench_grpc_proto STATIC ${bench_gen_sources})
-  target_include_directories(bench_grpc_proto SYSTEM PUBLIC ${bench_gen})
-  target_compile_options(bench_grpc_proto PRIVATE -w)
-  target_link_libraries(bench_grpc_proto PUBLIC protobuf::libprotobuf ${GRPCXX} ${GRPC} ${GPR} ${ABSL_SYNCHRONIZATION})
-  conclave_binary(bench_rpc SOURCES bench_rpc.cc grpc_echo.cc DEPENDS conclave_net bench_grpc_proto CLI11::CLI11)
-endif()
-
-# Only `make bench` and the comparisons need these, so they are outside the default target.
+# Only `make benchmarks` and the comparisons need these, so they are outside the default target.
 get_directory_property(benchmarks BUILDSYSTEM_TARGETS)
 set_target_properties(${benchmarks} PROPERTIES EXCLUDE_FROM_ALL TRUE)
 add_custom_target(benchmarks)

@@ -95,14 +95,13 @@ for_libraries() {
 for_all() {
   for_test
   for_libraries
-  need_header benchmark/benchmark.h libbenchmark-dev "Google Benchmark"
   need_command spin spin "the model checker Spin"
   need_command mkfs.btrfs btrfs-progs
   need_file '/usr/lib/*/faketime/libfaketimeMT.so.1' libfaketime libfaketime
   # The client library as others find it, and a resource of its examples.
   need_command pkg-config pkgconf
   need_command sqlite3 sqlite3
-  # Other people's clients, for tests/interop; bench_rpc compares itself with gRPC's.
+  # Other people's clients, for tests/interop.
   need_file /usr/lib/go/bin/go golang-go Go
   need_file /usr/share/gocode/src/go.etcd.io/etcd golang-etcd-server-dev "the sources of etcd's Go client"
   need_file /usr/lib/python3/dist-packages/etcd3/client.py python3-etcd3 python-etcd3

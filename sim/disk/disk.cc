@@ -318,7 +318,6 @@ Result<SimDisk::Call> SimDisk::begin_call(bool mutates) {
   apply_synced_names(tree_, scheduler_.now());
   Call call{.begins_at = std::max(scheduler_.now(), busy_until_)};
   if (!mutates) return call;
-  ++mutation_count_;
   if (mutations_until_crash_ == UINT64_MAX) return call;
   if (mutations_until_crash_-- > 0) return call;
   mutations_until_crash_ = UINT64_MAX;

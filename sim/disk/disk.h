@@ -103,8 +103,6 @@ class SimDisk final : public env::Disk {
   [[nodiscard]] bool is_crashed() const { return is_crashed_; }
   // Returns true between crash_after() firing and the following crash().
   [[nodiscard]] bool has_crashed_in_call() const { return has_crashed_in_call_; }
-  // Returns the number of mutating calls so far.
-  [[nodiscard]] uint64_t mutations() const { return mutation_count_; }
 
   // Flips bits in one sector. Returns false if the file has no such sector.
   bool corrupt(std::string_view path, uint64_t sector, Random& random);
@@ -221,7 +219,6 @@ class SimDisk final : public env::Disk {
   Instant hung_until_{};
   Instant slow_until_{};
   uint64_t slow_factor_ = 1;
-  uint64_t mutation_count_ = 0;
   uint64_t mutations_until_crash_ = UINT64_MAX;
   bool is_crashed_ = false;
   bool has_crashed_in_call_ = false;

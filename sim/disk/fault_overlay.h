@@ -40,7 +40,6 @@ class FaultOverlay {
   void clear(uint64_t sector);
   // Removes the faults from `sector` on, after the file was truncated.
   void clear_from(uint64_t sector);
-  void clear_all() { faults_.clear(); }
   [[nodiscard]] bool empty() const { return faults_.empty(); }
   [[nodiscard]] const SectorFault* find(uint64_t sector) const;
   // Sorted by sector.

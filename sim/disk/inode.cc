@@ -268,13 +268,4 @@ void Inode::rebuild_cache() {
   }
 }
 
-void Inode::mark_all_durable() {
-  unsynced_operations_.clear();
-  pending_syncs_.clear();
-  unsynced_write_data_.clear();
-  durable_data_ = cache_;
-  durable_size_ = cache_size_;
-  acknowledged_sectors_.assign(sector_count_for(durable_size_), true);
-}
-
 }  // namespace conclave::sim

@@ -63,8 +63,6 @@ class Inode {
   CrashLosses lose_power(Instant at, CrashChooser& chooser);
   // Simulates a process crash at `at`. The cache survives, without the operations that begin later.
   void handle_process_kill(Instant at);
-  // Marks the whole content as durable and acknowledged. Used when loading a disk image.
-  void mark_all_durable();
 
   [[nodiscard]] bool has_unsynced() const { return !unsynced_operations_.empty(); }
   [[nodiscard]] bool is_sector_unsynced(uint64_t sector) const;

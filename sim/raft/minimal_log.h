@@ -106,7 +106,6 @@ class MinimalLog {
 
   // Returns the directory of the last batch written, which may not be durable yet.
   [[nodiscard]] const LogDirectory& directory() const { return directory_; }
-  [[nodiscard]] uint64_t live_entries() const { return entries_.size(); }
   [[nodiscard]] bool is_nearly_full() const { return entries_.size() > options_.sectors / 4; }
 
  private:

@@ -74,7 +74,6 @@ void RaftCheck::note_recovered(NodeId id, const RecoveredState& recovered, bool 
     }
     if (behind) {
       REACHED(sim_raft_silent_loss);
-      ++detected_loss_count_;
       server.has_undetected_loss = true;
       server.incarnation_at_loss = recovered.vote.incarnation;
     }

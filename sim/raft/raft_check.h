@@ -46,8 +46,6 @@ class RaftCheck {
   // Returns whether a server lost acknowledged data undetectably and a quorum accepted it under its old identity. Raft
   // cannot guarantee safety after that.
   [[nodiscard]] bool has_silent_loss() const { return !silent_loss_description_.empty(); }
-  [[nodiscard]] const std::string& silent_loss() const { return silent_loss_description_; }
-  [[nodiscard]] uint64_t detected_loss_count() const { return detected_loss_count_; }
 
  private:
   struct SeenEntry {
@@ -77,7 +75,6 @@ class RaftCheck {
 
   std::string violation_;
   std::string silent_loss_description_;
-  uint64_t detected_loss_count_ = 0;
   std::map<NodeId, Server> servers_;
   std::map<Term, NodeId> leader_by_term_;
   std::map<std::tuple<Term, NodeId, Incarnation>, NodeId> votes_;

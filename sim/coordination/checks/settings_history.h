@@ -18,7 +18,6 @@ class SettingsHistory {
   // `json` is empty when the declaration is deleted.
   void add(LogIndex index, std::string json) { versions_.emplace_back(index, std::move(json)); }
 
-  [[nodiscard]] bool is_declared() const { return !versions_.back().second.empty(); }
   // Returns the current value of a field, or zero if it is not set. `true` is 1.
   [[nodiscard]] double get(std::string_view field) const {
     return value_in(versions_.back().second, field).value_or(0);

@@ -165,19 +165,20 @@ RateLimit* Queues::delivery_rate_of(const keyspace::View& view, const std::strin
 
 bool Queues::may_start(const Command& out, const QueueMap::value_type& entry) {
   const auto& [name, queue] = entry;
-  if (!queue.is_loaded || queue.settings.paused()) return false;
-  if (!queue.waiting.has_next() || queue.is_at_running_max()) return false;
+  if (!queue.is_loaded || queue.waiting.size() == 0) return false;
+  if (!queue.why_none_starts(out.now).reason.empty()) {
+    // With starts in flight, their events make the queue be planned again.
+    const Instant opens_at = queue.starts.opens_at(0);
+    if (queue.starts_in_flight == 0 && opens_at > out.now) rate_deadlines_.emplace(opens_at, name);
+    return false;
+  }
   if (const RateLimit* const rate = delivery_rate_of(out.view, name); rate != nullptr && rate->opens_at() > out.now) {
     // An operator may raise the rate meanwhile.
     const Instant next_second = std::chrono::floor<std::chrono::seconds>(out.now) + std::chrono::seconds(1);
     rate_deadlines_.emplace(std::min(rate->opens_at(), next_second), name);
     return false;
   }
-  const Instant opens_at = queue.starts.opens_at(queue.starts_in_flight);
-  if (opens_at <= out.now) return true;
-  // With starts in flight, their events make the queue be planned again.
-  if (queue.starts_in_flight == 0) rate_deadlines_.emplace(opens_at, name);
-  return false;
+  return true;
 }
 
 Queues::Choice Queues::choose_for_set_aside(LeaseId lease, QueueMap::value_type& entry, const Command& out) {

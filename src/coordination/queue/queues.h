@@ -149,9 +149,8 @@ class Queues {
     StartWindow starts;
     size_t starts_in_flight = 0;
     bool is_loaded = false;
-    [[nodiscard]] bool is_at_running_max() const {
-      return settings.running_max() > 0 && running.size() + starts_in_flight >= settings.running_max();
-    }
+    // Returns why none of the waiting tasks may start, on any worker. It is empty if one may.
+    [[nodiscard]] WaitReason why_none_starts(Instant now) const;
   };
   using QueueMap = std::map<std::string, Queue, std::less<>>;
   struct PendingChange {

@@ -5,6 +5,22 @@
 #include "coordination/schedule/schedule_records.h"
 
 namespace conclave::coordination {
+namespace {
+
+constexpr Queues::WaitReason kWaitsForSchedule{
+    "SCHEDULE", "a schedule's run waits for the previous one, or for the servers' clocks to agree"};
+
+}  // namespace
+
+Queues::WaitReason Queues::Queue::why_none_starts(Instant now) const {
+  if (settings.paused()) return {"PAUSED", "the queue is paused"};
+  if (settings.running_max() > 0 && running.size() + starts_in_flight >= settings.running_max())
+    return {"RUNNING_MAX", "the queue is at its limit of running tasks"};
+  if (starts.opens_at(starts_in_flight) > now) return {"RATE", "the queue is at its limit of starts per second"};
+  if (waiting.has_next()) return {};
+  if (waiting.running_per_key_max() == 0) return kWaitsForSchedule;
+  return {"PER_KEY_MAX", "their keys are at the limit per key, or wait for an earlier task's retry"};
+}
 
 Queues::WaitReason Queues::wait_reason(Instant now, const keyspace::View& view, const std::string& name) const {
   using enum Backlog::Kind;
@@ -17,13 +33,7 @@ Queues::WaitReason Queues::wait_reason(Instant now, const keyspace::View& view, 
   }
   if (with_places.empty()) return {};
 
-  if (queue.settings.paused()) return {"PAUSED", "the queue is paused"};
-  if (queue.is_at_running_max()) return {"RUNNING_MAX", "the queue is at its limit of running tasks"};
-  if (queue.starts.opens_at(queue.starts_in_flight) > now)
-    return {"RATE", "the queue is at its limit of starts per second"};
-  const Task* const next = queue.waiting.next(kFresh, kSuspect).task;
-  if (next == nullptr && queue.waiting.running_per_key_max() > 0)
-    return {"PER_KEY_MAX", "their keys are at the limit per key, or wait for an earlier task's retry"};
+  if (const WaitReason why = queue.why_none_starts(now); !why.reason.empty()) return why;
 
   std::erase_if(with_places, [this](LeaseId lease) { return consumers_.at(lease).is_away; });
   if (with_places.empty()) return {"DISCONNECTED", "the workers with free places have lost their connections"};
@@ -40,10 +50,10 @@ Queues::WaitReason Queues::wait_reason(Instant now, const keyspace::View& view, 
   if (std::ranges::all_of(with_places, [&](LeaseId lease) { return queue.failures.is_set_aside(now, who(lease)); }))
     return {"SET_ASIDE", "the workers with free places are set aside, so a retry waits up to a minute after their latest failure, and a last one ten"};
   // Only the leader knows the last two causes, so other servers see just that the next task is not assigned.
-  if (next != nullptr && now < next->ready_at + std::chrono::seconds(1)) return {};
+  const Task* const next = queue.waiting.next(kFresh, kSuspect).task;
+  if (now < next->ready_at + std::chrono::seconds(1)) return {};
   const keyspace::Namespace* const space = view.namespaces().of_name(name);
-  if (next == nullptr || !run_prefix_in(next->name).empty())
-    return {"SCHEDULE", "a schedule's run waits for the previous one, or for the servers' clocks to agree"};
+  if (!run_prefix_in(next->name).empty()) return kWaitsForSchedule;
   if (space != nullptr && space->limit(keyspace::Limit::kReadRate) != 0)
     return {"RATE", "tasks are handed out no faster than the namespace's read rate"};
   return {};

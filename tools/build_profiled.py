@@ -1,1 +1,0 @@
-package/build_profiled.py
