@@ -15,6 +15,7 @@ option(CONCLAVE_TESTS "Tests and benchmarks too; on where GoogleTest is installe
 option(CONCLAVE_FUZZ "Build the libFuzzer targets (clang only)" OFF)
 option(CONCLAVE_PRECOMPILED "Parse the headers of libraries once instead of for each file" ON)
 option(CONCLAVE_BATCHED "Compile the files of each library and test in batches" ON)
+option(CONCLAVE_QUICK "The unoptimised build of ./demo: it says so, and has no packages" OFF)
 set(CONCLAVE_SANITIZE "" CACHE STRING "Value of -fsanitize=, empty for none")
 
 # CMake's default is no optimisation at all, which nobody wants of a server.
@@ -50,7 +51,10 @@ add_subdirectory(src/base)
 add_subdirectory(src/env)
 add_subdirectory(src/raft)
 set(folders proto src/text src/calendar src/diagnosis src/mover src/wal src/keyspace src/access src/coordination src/timeline src/node src/net src/api src/client
-  src/server src/cli packaging)
+  src/server src/cli)
+if(NOT CONCLAVE_QUICK)
+  list(APPEND folders packaging)
+endif()
 if(CONCLAVE_TESTS)
   # The core has no threads, and its tests and simulator have one: nothing to look for races in.
   if(NOT CONCLAVE_SANITIZE STREQUAL "thread")

@@ -8,6 +8,7 @@
 #   setup.sh [developer]  sanitizers, fuzzers and comparisons
 #
 # `setup.sh package [amd64|arm64]` is `server` plus what the server's packages need for that architecture.
+# `setup.sh demo` is only the compiler of the quick build.
 # `setup.sh libraries` is only what the libraries' packages need. `make package` asks for both.
 # The purposes `fencing`, `frameworks`, `kubernetes`, `machine` and `pods` add the databases, control plane, qemu and kubelet of the larger tests.
 #
@@ -19,7 +20,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 usage() {
-  echo "usage: tools/setup.sh [server | test | all | lint | developer | fencing | frameworks | kubernetes | machine | pods | libraries | package [amd64 | arm64]]" >&2
+  echo "usage: tools/setup.sh [server | demo | test | all | lint | developer | fencing | frameworks | kubernetes | machine | pods | libraries | package [amd64 | arm64]]" >&2
   exit 2
 }
 
@@ -62,6 +63,8 @@ for_server() {
   need_file /usr/share/zoneinfo/tzdata.zi tzdata "the IANA time zone database, with tzdata.zi"
   need_header gperftools/tcmalloc.h libgoogle-perftools-dev "gperftools (optional: its tcmalloc makes the server faster)"
 }
+
+for_demo() { need_command clang++-19 clang-19 "clang 19 (optional: ./demo builds twice as fast with it)"; }
 
 for_test() {
   for_server
@@ -309,7 +312,7 @@ show_progress() {
 
 purpose=${1:-developer}
 case $purpose:$# in
-  server:1 | test:1 | all:1 | lint:1 | developer:[01] | fencing:1 | frameworks:1 | kubernetes:1 | machine:1 | pods:1 | libraries:1 | package:[12])
+  server:1 | demo:1 | test:1 | all:1 | lint:1 | developer:[01] | fencing:1 | frameworks:1 | kubernetes:1 | machine:1 | pods:1 | libraries:1 | package:[12])
     "for_$purpose" "${@:2}"
     ;;
   *) usage ;;

@@ -35,6 +35,7 @@ add_custom_target(conclave_commit BYPRODUCTS ${commit_header} VERBATIM
 add_dependencies(conclave_server conclave_commit)
 set_source_files_properties(build.cc PROPERTIES
   INCLUDE_DIRECTORIES ${CMAKE_CURRENT_BINARY_DIR}/gen COMPILE_DEFINITIONS CONCLAVE_VERSION="${PROJECT_VERSION}")
+set_property(SOURCE build.cc APPEND PROPERTY COMPILE_DEFINITIONS CONCLAVE_QUICK=$<BOOL:${CONCLAVE_QUICK}>)
 
 conclave_test(formation_test
   SOURCES formation/bootstrap_test.cc formation/first_revision_test.cc formation/generation_test.cc formation/presence_test.cc

@@ -13,6 +13,8 @@ namespace conclave::server {
 [[nodiscard]] std::string build_description();
 // Returns the edition of the time zone rules that are compiled in, such as "2026f".
 [[nodiscard]] std::string_view build_time_zone_rules();
+// Returns what the unoptimised build of ./demo says of itself, and an empty string in any other.
+[[nodiscard]] std::string_view quick_build_warning();
 // Returns the line that `conclave version` prints.
 [[nodiscard]] std::string version_line();
 

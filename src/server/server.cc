@@ -216,6 +216,7 @@ Status ServerProcess::open() {
                 "NAME=HOST:PORT",
                 {{"host", plan_.self.host}});
   }
+  if (!quick_build_warning().empty()) log_warning("quick_build", quick_build_warning());
   warn_of_open_ports(options_, plan_);
   certificates_.log_expiry(clock_.wall_milliseconds() / 1000, false);
   loop_.call_at(loop_.now() + kCertificateCheckInterval, [this] { check_certificate_expiry(); });

@@ -210,8 +210,9 @@ std::optional<TypedTime> take_time_of_day(TimeScanner& text) {
     }
   }
   text.skip_spaces();
-  if (const bool is_afternoon = text.take("pm");
-      is_afternoon || (!text.rest().starts_with("america/") && text.take("am"))) {
+  if (const bool is_afternoon = text.take("pm") || text.take("p.m") || text.take("p. m");
+      is_afternoon || text.take("a.m") || text.take("a. m") || (!text.rest().starts_with("america/") && text.take("am"))) {
+    text.take(".");
     if (*hour == 0 || *hour > 12) return std::nullopt;
     hour = *hour % 12 + (is_afternoon ? 12 : 0);
   } else if (!has_minute || *hour > 23) {
@@ -369,9 +370,12 @@ Result<TypedTime> parse_time(std::string_view typed, int64_t now_ms) {
   TimeScanner text(lower);
   text.skip_spaces();
   if (text.rest() == "now") return TypedTime{now_ms, now_ms};
-  if (const size_t dots = text.rest().find(".."); dots != std::string_view::npos)
+  if (size_t dots = text.rest().find(".."); dots != std::string_view::npos) {
+    // The first of three dots may be that of "a.m.".
+    if (text.rest().contains("m...")) ++dots;
     return parse_span(typed, std::string(text.rest().substr(0, dots)), std::string(text.rest().substr(dots + 2)),
                       now_ms);
+  }
   // The fields of JSON that end with _ms have 13 digits.
   if (TimeScanner digits = text; digits.rest().size() == (digits.rest().starts_with('@') ? 14U : 13U)) {
     digits.take("@");

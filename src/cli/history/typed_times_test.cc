@@ -30,6 +30,9 @@ class TypedTimes : public ::testing::Test {
 TEST_F(TypedTimes, AreAsLongAsTheirLastUnit) {
   EXPECT_EQ(read("03:00"), "2026-10-25T02:00:00.000Z +60000");
   EXPECT_EQ(read(" 3AM "), "2026-10-25T02:00:00.000Z +60000");
+  EXPECT_EQ(read("10:56 a.m."), read("10:56"));
+  EXPECT_EQ(read("12:04 P.M. UTC"), read("12:04 UTC"));
+  EXPECT_EQ(read("9 a.m...10:56 a.m."), read("09:00..10:56"));
   EXPECT_EQ(read("12:04:05 pm"), "2026-10-25T11:04:05.000Z +1000");
   EXPECT_EQ(read("2026-01-31T03:00:00.250999Z"), "2026-01-31T03:00:00.250Z +1");
   EXPECT_EQ(read("@1792929600"), "2026-10-25T12:00:00.000Z +1000");
