@@ -259,7 +259,8 @@ groups:
 
       - alert: ConclaveQueueWorkerSetAside
         expr: max by (cluster, namespace, job, queue, worker) (conclave_queue_worker_failures{job=~"conclave.*"}) > 0
-        for: 5m
+        # Without a further failure, a worker stays set aside for up to 20 minutes.
+        for: 25m
         labels:
           severity: warning
         annotations:

@@ -31,7 +31,8 @@ class NestedNames final : public Workload {
                  .on_granted = [this](const NameHolder& holder) { check_exclusion(holder); }},
         cluster_(cluster),
         random_(world.decisions().generator("names")),
-        forces_release_(forces_release), has_team_(has_team) {
+        forces_release_(forces_release),
+        has_team_(has_team) {
     // The usual checkers know neither these clients nor their names.
     cluster.check().clear_observers();
     using enum HolderRole::Kind;
@@ -215,7 +216,9 @@ void add_names_suite() {
              .description = "nested names of locks, elections, groups and queues, and breaks of deaf holders",
              .run = &run_names,
              .expected_counts = {"batches of older keys", "clashes refused", "deaf holders broken", "leases taken away",
-                                 "puts of claims", "tasks put", "terms broken", "willing holders broken", "deaf holders broken by deploy", "terms broken by deploy", "willing holders broken by guest"},
+                                 "puts of claims", "tasks put", "terms broken", "willing holders broken",
+                                 "deaf holders broken by deploy", "terms broken by deploy",
+                                 "willing holders broken by guest"},
              .default_last_seed = 100});
 }
 

@@ -1,5 +1,5 @@
-// Checks, from the state alone, that `attempts` is a limit. It counts each task's own failures and lone crashes since it
-// was put or an operator retried it. Each must have been charged, and after the last the task must not start again.
+// Checks, from the state alone, that `attempts` is a limit. It counts each task's own failures and lone crashes since
+// it was put or an operator retried it. Each must have been charged, and after the last the task must not start again.
 #pragma once
 
 #include <cstdint>

@@ -44,7 +44,8 @@ std::string find_startable_task(const keyspace::View& view, const std::string& q
   for (const keyspace::KeyValue& task : tasks) {
     // The record lacks a crash until the task starts again.
     const uint32_t attempts = coordination::task_record(view, queue, task).attempts + 1;
-    if (!may_be_last_retry && attempts + 1 >= coordination::attempts_max_of(settings)) busy_keys.insert(key_of(task.key));
+    if (!may_be_last_retry && attempts + 1 >= coordination::attempts_max_of(settings))
+      busy_keys.insert(key_of(task.key));
     if (view.get(coordination::concat({kOwnershipKeyPrefix, task.key})) || coordination::is_delayed(view, queue, task))
       busy_keys.insert(key_of(task.key));
   }
@@ -77,7 +78,8 @@ void IdleWorkerCheck::look(Instant now, const keyspace::View& view) {
     coordination::ConsumerRecord consumer;
     if (!decode(record.value, consumer) || !is_idle(consumer.worker, record.lease)) return true;
     const bool takes_last_retry = is_idle(consumer.worker, record.lease, 10);
-    for (const std::string& queue : consumer.queues) note(find_startable_task(view, queue, takes_last_retry), consumer.worker);
+    for (const std::string& queue : consumer.queues)
+      note(find_startable_task(view, queue, takes_last_retry), consumer.worker);
     return true;
   });
   view.scan_records(coordination::kWorkerRecordPrefix, {}, SIZE_MAX, [&](ByteView key, const keyspace::Record& record) {

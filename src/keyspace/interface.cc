@@ -106,15 +106,6 @@ void KeyspaceView::scan_lease_records(LeaseId id, ByteView from, size_t count,
   }
 }
 
-const Namespace* namespace_of_lease(const View& view, LeaseId lease) {
-  const Namespace* space = nullptr;
-  view.scan_lease_records(lease, kOwnerRecordPrefix, 1, [&](ByteView key, const Record&) {
-    if (key.starts_with(kOwnerRecordPrefix)) space = view.namespaces().of_record(key);
-    return false;
-  });
-  return space;
-}
-
 Applied last_applied_changes(Keyspace& keyspace) {
   ASSERT(!keyspace.is_busy());
   const Store& changed = keyspace.store();

@@ -70,9 +70,6 @@ class View {
   [[nodiscard]] virtual const Namespaces& namespaces() const = 0;
 };
 
-// Like Namespaces::of_lease(). Returns null for "default", and if there is no such lease.
-[[nodiscard]] const Namespace* namespace_of_lease(const View& view, LeaseId lease);
-
 // The changes made by one log entry. Valid only during Observer::on_applied().
 struct Applied {
   const Reply& reply;

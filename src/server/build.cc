@@ -25,11 +25,14 @@ std::string_view build_time_zone_rules() {
 }
 
 std::string_view quick_build_warning() {
-  return CONCLAVE_QUICK != 0 ? "this is the quick build of ./demo, unoptimised and slow; `make build` makes the real one" : "";
+  return CONCLAVE_QUICK != 0
+             ? "this is the quick build of ./demo, unoptimised and slow; `make build` makes the real one"
+             : "";
 }
 
 std::string version_line() {
-  return fmt::format("conclave {} with time zone rules {}{}{}", build_description(), build_time_zone_rules(), quick_build_warning().empty() ? "" : "; ", quick_build_warning());
+  return fmt::format("conclave {} with time zone rules {}{}{}", build_description(), build_time_zone_rules(),
+                     quick_build_warning().empty() ? "" : "; ", quick_build_warning());
 }
 
 }  // namespace conclave::server

@@ -653,11 +653,11 @@ void ServerProcess::on_diverged(LogIndex index) {
 
 // No data is lost by exiting. A newer build can continue from the same directory.
 void ServerProcess::on_unsupported_feature_level(uint64_t level) {
-  log_error("outdated",
-            "this build does not know the cluster's feature level; exiting. Start this server with the version that "
-            "the others run",
-            {{"level", level == 0 ? "unknown" : fmt::format("{}", level)},
-             {"known", fmt::format("{}", kFeatureLevelMax)}});
+  log_error(
+      "outdated",
+      "this build does not know the cluster's feature level; exiting. Start this server with the version that "
+      "the others run",
+      {{"level", level == 0 ? "unknown" : fmt::format("{}", level)}, {"known", fmt::format("{}", kFeatureLevelMax)}});
   log_flush();
   std::_Exit(kOutdatedExitCode);
 }

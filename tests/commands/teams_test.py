@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Access control in daily life, for a team that has only its own prefix."""
 from harness import shell, suite
+from harness.calls import call, encoded
 from harness.codes import FALSE, LOST, PERMISSION, USAGE
 from harness.shell import wait_until
 
@@ -31,6 +32,29 @@ class Teams(shell.Shell):
         self.conclave("kv", "put", "a/p/new", "")
         worker.wait_for("began", 3)
         self.assertEqual([item["token"] for item in self.json("pools", "a/p")["items"][:2]], tokens)
+
+    def test_enabling_lists_the_schedules(self):
+        self.conclave("schedule", "create", "a/report", "@hourly", "--queue", "a/q")
+        self.assertRegex(self.refusal("auth", "init", "--new-password-file", "password", code=0), "schedules go on.*: a/report")
+
+    def test_a_user_of_a_certificate_gets_no_password(self):
+        self.conclave("user", "add", "pod", "--no-password")
+        self.assertIn("cannot have one", self.refusal("user", "passwd", "pod", "--new-password-file", "password", code=FALSE))
+
+    def test_a_break_without_the_right_to_the_session_asks_and_never_forces(self):
+        self.enable()
+        willing = self.hold("a/l")
+        self.conclave("locks", "break", "a/l", "--yes", *ANN)
+        willing.wait()
+        # This is etcd's kind of claim, on a lease that also has a key which is not ann's.
+        self.conclave("auth", "disable")
+        endpoint = self.environment["CONCLAVE_ENDPOINTS"].split(",")[0]
+        call(endpoint, "/v3/lease/grant", ID=7, TTL=600)
+        for key in "a/l/7", "b/key":
+            call(endpoint, "/v3/kv/put", key=encoded(key), lease=7)
+        self.conclave("auth", "enable")
+        self.assertIn("With --now", self.refusal("locks", "break", "a/l", "--yes", *ANN, code=PERMISSION))
+        self.conclave("kv", "get", "a/l/7")
 
     def test_workers_without_permission_are_not_called_full(self):
         self.enable()

@@ -86,8 +86,9 @@ TEST(Pools, ADeclarationIsWrittenAndReadAsItWas) {
   v1::UpdatePool settings;
   settings.set_rejoin_ms(30'000);
   const coordination::Declaration declaration{.session = SessionId(0x7e57), .settings = settings.SerializeAsString()};
-  expect_golden_text("11/pools.txt", "The record of a service's declaration: docs/internals/coordination.md",
-                     {{"declared-key", coordination::declared_record_key("orders")}, {"declared", encode(declaration)}});
+  expect_golden_text(
+      "11/pools.txt", "The record of a service's declaration: docs/internals/coordination.md",
+      {{"declared-key", coordination::declared_record_key("orders")}, {"declared", encode(declaration)}});
   coordination::Declaration read;
   EXPECT_TRUE(decode(read_golden_text("11/pools.txt").at("declared"), read) && read == declaration);
 }

@@ -156,6 +156,31 @@ class Certificates(Advice):
             (tls.directory / f"{kind}-{server.name}.pem").write_text(issued["tls.crt"])
             self.renew("certificate_ends", tls, server)
 
+    def test_the_certificates_of_clients_are_named_before_and_after_their_end(self):
+        tls, server = self.start_with_tls()
+        authority = Authority(tls.directory / "copy")
+        for own, copy in ("ca.pem", "ca.crt"), ("ca.key", "ca.key"):
+            shutil.copy(tls.path(own), tls.directory / "copy" / copy)
+
+        def connect(name, days_left):
+            for file, text in authority.issue(name, int(time.time()) - 356 * 86_400, int(time.time()) + days_left * 86_400).items():
+                (self.directory / file).touch(mode=0o600)
+                (self.directory / file).write_text(text)
+            return self.conclave("status", "--endpoints", server.endpoint, "--cert", "tls.crt", "--key", "tls.key", code=None)
+
+        connect("pay", 9)
+        connect("shop", -1)
+        for words in "'pay' connected expires in 8 days", "'shop' connected has expired":
+            wait_until(words, lambda words=words: words in self.conclave("doctor", code=None))
+        self.assertIn("certificate has expired (that of 'shop')", server.log.read_text())
+        connect("shop", 300)
+        wait_until("the new one ends the finding", lambda: "shop" not in self.conclave("doctor", code=None))
+
+        self.conclave("user", "add", "tester", "--no-password")
+        (self.directory / "password").write_text("a long password")
+        self.conclave("auth", "init", "--new-password-file", "password")
+        self.assertNotIn("pay", self.conclave("status", "-o", "json", code=None), "another team learns no name")
+
     def test_advice_for_certificate_expired(self):
         tls, server = self.start_with_tls()
         (tls.directory / "names").write_text(f"subjectAltName=IP:{HOST}\n")

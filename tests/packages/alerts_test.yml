@@ -329,8 +329,8 @@ tests:
       - {series: 'conclave_pool_worker_late_items{job="conclave", instance="n2", pool="tenants", worker="bad"}', values: _x3 2x3}
       - {series: 'conclave_pool_worker_late_items{job="conclave", instance="n1", pool="tenants", worker="good"}', values: 1x2 stale}
       - {series: 'conclave_queue_worker_failures{job="conclave", instance="n1", queue="emails", worker="bad"}', values: 8x2 stale}
-      - {series: 'conclave_queue_worker_failures{job="conclave", instance="n2", queue="emails", worker="bad"}', values: _x3 9x3}
-      - {series: 'conclave_queue_worker_failures{job="conclave", instance="n1", queue="emails", worker="good"}', values: 8x2 stale}
+      - {series: 'conclave_queue_worker_failures{job="conclave", instance="n2", queue="emails", worker="bad"}', values: _x3 9x23}
+      - {series: 'conclave_queue_worker_failures{job="conclave", instance="n1", queue="emails", worker="good"}', values: 8x20 stale}
     alert_rule_test:
       - {alertname: ConclavePoolWorkerSetAside, eval_time: 4m, exp_alerts: []}
       - alertname: ConclavePoolWorkerSetAside
@@ -348,9 +348,9 @@ tests:
             exp_annotations:
               summary: "The worker bad of the pool tenants does not give items back: 2."
               runbook_url: docs/operate/monitoring.md#conclavepoolworkerkeepsitems
-      - {alertname: ConclaveQueueWorkerSetAside, eval_time: 4m, exp_alerts: []}
+      - {alertname: ConclaveQueueWorkerSetAside, eval_time: 19m, exp_alerts: []}
       - alertname: ConclaveQueueWorkerSetAside
-        eval_time: 5m
+        eval_time: 25m
         exp_alerts:
           - exp_labels: {severity: warning, job: conclave, queue: emails, worker: bad}
             exp_annotations:

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""An upgrade from version 0.4: a claim that the old servers cannot see is granted only at level 10, and breaks warn until then.
+"""An upgrade from version 0.4: a claim that the old servers cannot see is granted only at level 10, and patient breaks fail until then.
 
 claims.py [--conclave BINARY] [--before BINARY]
 """
@@ -34,10 +34,13 @@ def run(options):
             cleanup.callback(process.kill)
             return process
 
-        def break_lock(command_line, server, says):
+        def break_lock(command_line, server, says, needs_force=False):
             holder = claim("backup")
             wait_until("the lock is held", lambda: "backup" in expect(new, first, "locks"))
-            expect(command_line, server, "locks", "break", "backup", "--yes", says=says)
+            arguments = "locks", "break", "backup", "--yes"
+            expect(command_line, server, *arguments, code=1 if needs_force else 0, says=says)
+            if needs_force:
+                expect(command_line, server, *arguments, "--now")
             holder.wait(timeout=30)
 
         wait_until("feature level 9", lambda: level() == 9)
@@ -53,9 +56,9 @@ def run(options):
                 expect(new, cluster.leader(), "leader", "transfer", leader.name)
             for server in second, last:
                 expect(new, server, "lock", "orders", "--try", code=NOT_ACQUIRED)
-                break_lock(new, server, says="may go on working")
+                break_lock(new, server, says="With --now", needs_force=True)
         assert waiter.poll() is None, "a claim was granted that an old server takes for a waiter"
-        print("old and new servers agree on who holds a lock, and a break warns", flush=True)
+        print("old and new servers agree on who holds a lock, and a patient break fails", flush=True)
 
         cluster.replace([last], new)
         wait_until("feature level 10", lambda: level() >= 10)

@@ -147,7 +147,8 @@ TEST_F(AccessTest, ATokenThatGrowsOldEndsNoStream) {
   keyspace::encode_expire({lease}, expiry);
   cluster_.server(server_id_)
       .replica->write(cluster_.clock.instant, uint64_t{UINT32_MAX} << 32U,
-                      {.kind = keyspace::CommandKind::kLeaseExpire, .rules_version = keyspace::kAnyRulesVersion}, expiry);
+                      {.kind = keyspace::CommandKind::kLeaseExpire, .rules_version = keyspace::kAnyRulesVersion},
+                      expiry);
   cluster_.advance(1s);
   ASSERT_EQ(outcome("ann", kPut, "key: 'a/1'"), kInvalidToken);
   log_in("root");

@@ -94,8 +94,7 @@ class SettingsCall final : public UnaryCall {
       if (timeout < node::kElectionTimeoutMin || timeout > node::kElectionTimeoutMax)
         return fail(GrpcCode::kInvalidArgument, "the election timeout must be from 100 ms to 10 s");
       if (context().replica().feature_level() < kReplicasFeatureLevel)
-        return fail(GrpcCode::kFailedPrecondition,
-                    not_yet_text("the election timeout needs", kReplicasFeatureLevel));
+        return fail(GrpcCode::kFailedPrecondition, not_yet_text("the election timeout needs", kReplicasFeatureLevel));
       set_record(node::kElectionTimeoutSettingKey, timeout_text, command);
     }
     const std::string replace_after_text = std::to_string(request.settings().replace_after_ms());

@@ -297,7 +297,9 @@ TEST_F(SchedulesTest, WhoeverEditsAScheduleWithoutACreatorBecomesIt) {
 TEST_F(SchedulesTest, AScheduleWithoutACreatorPutsNothingIntoAnotherNamespace) {
   ASSERT_EQ(create("", "x/s", "expression: '@hourly' queue: 'y/q'"), "OK");
   create_as_older_release("y", "y/");
-  const auto described = [&] { return call("root", path("Describe"), "name: 'x/s'")->answer<v1::ScheduleDescription>(); };
+  const auto described = [&] {
+    return call("root", path("Describe"), "name: 'x/s'")->answer<v1::ScheduleDescription>();
+  };
   EXPECT_TRUE(described().needs_creator());
   EXPECT_EQ(described().obstacle(), v1::SkippedRuns::NONE);
   enable();

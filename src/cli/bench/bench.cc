@@ -16,8 +16,8 @@
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
 #include "etcd/rpc.pb.h"
-#include "text/plural.h"
 #include "server/build.h"
+#include "text/plural.h"
 
 namespace conclave::cli {
 namespace {
@@ -251,7 +251,8 @@ void add_bench(const Command& top) {
       }
       ASSIGN_OR_RETURN(const auto token, token_for(given.endpoints, arguments->common.timeout));
       given.token = token;
-      if (const auto warning = server::quick_build_warning(); !warning.empty()) fmt::print(stderr, "warning: {}\n", warning);
+      if (const auto warning = server::quick_build_warning(); !warning.empty())
+        fmt::print(stderr, "warning: {}\n", warning);
       return run(given, arguments->json, make);
     });
     return added;

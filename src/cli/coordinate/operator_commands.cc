@@ -71,7 +71,8 @@ Outcome<v1::LockClaim> find_holder(Endpoints& cluster, const Arguments& argument
 Failure failure_of_break(Endpoints& cluster, const Answer& answer, std::string_view forceful_form) {
   Failure failure = cluster.failure_of(answer);
   if (answer.status.code == net::grpc_code::kUnimplemented) {
-    failure.message = "this server is too old to wait for the holder: upgrade all servers";
+    failure = {kNegativeResult, "this server is too old to wait for the holder: upgrade all servers", "",
+               reason::kNotYet};
   } else if (answer.status.reason == reason::kPermissionDenied) {
     failure.message = answer.status.message;
   } else if (answer.status.reason != reason::kNotYet) {

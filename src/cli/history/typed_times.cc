@@ -211,7 +211,8 @@ std::optional<TypedTime> take_time_of_day(TimeScanner& text) {
   }
   text.skip_spaces();
   if (const bool is_afternoon = text.take("pm") || text.take("p.m") || text.take("p. m");
-      is_afternoon || text.take("a.m") || text.take("a. m") || (!text.rest().starts_with("america/") && text.take("am"))) {
+      is_afternoon || text.take("a.m") || text.take("a. m") ||
+      (!text.rest().starts_with("america/") && text.take("am"))) {
     text.take(".");
     if (*hour == 0 || *hour > 12) return std::nullopt;
     hour = *hour % 12 + (is_afternoon ? 12 : 0);

@@ -60,8 +60,7 @@ class ListHoldersCall final : public InspectionCall {
       const keyspace::Namespace* const space = namespaces.named(request_.name());
       space == nullptr ? fail(native_error(kNoSuchNamespace)) : (void)scan_.emplace(*space);
     } else if (const keyspace::Namespace* const space = namespaces.of_key(request_.prefix());
-               space != nullptr && space->prefix == request_.prefix() &&
-               host().feature_level() >= kMovesFeatureLevel) {
+               space != nullptr && space->prefix == request_.prefix() && host().feature_level() >= kMovesFeatureLevel) {
       fail(native_error(kOldMove));
     } else {
       scan_.emplace(owner_of_prefix(request_.prefix()));

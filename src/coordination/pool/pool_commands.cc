@@ -9,19 +9,18 @@ namespace conclave::coordination {
 
 std::string encode_create_pool(ByteView pool, const v1::PoolSettings& settings, CommandBuilder command) {
   const std::string key = pool_key(pool);
-  return command
-      .if_create_revision(key, Revision())
+  return command.if_create_revision(key, Revision())
       .if_create_revision(queue_key(pool), Revision())
       .put(key, encode(settings), {})
       .build();
 }
 
-std::string encode_update_pool(const keyspace::View& view, ByteView pool, const v1::PoolSettings& settings, CommandBuilder command) {
+std::string encode_update_pool(const keyspace::View& view, ByteView pool, const v1::PoolSettings& settings,
+                               CommandBuilder command) {
   const std::string key = pool_key(pool);
   const std::optional<keyspace::KeyValue> found = view.get(key);
   // Writing the sequencer's record fails a grant that was decided under the old settings.
-  return command
-      .if_mod_revision(key, found ? found->mod : Revision())
+  return command.if_mod_revision(key, found ? found->mod : Revision())
       .put(key, encode(settings), {})
       .put_record(pool_sequencer_key(pool), "\1", {})
       .build();

@@ -33,7 +33,7 @@ class Backlog {
   struct Task {
     Revision created;
     std::string name;
-    Instant ready_at{};  // since when it could start; no part of its identity
+    Instant ready_at{};     // since when it could start; no part of its identity
     uint32_t attempts = 0;  // the failed ones; no part of its identity either
     [[nodiscard]] RetryOrder retry_order() const { return {attempts, ready_at, created, name}; }
     friend std::strong_ordering operator<=>(const Task& a, const Task& b) {
@@ -129,8 +129,8 @@ class Backlog {
   uint32_t running_per_key_max_;
   Lines lines_;
   std::array<Turns, kKindCount> turns_;
-  std::map<Instant, size_t> ready_counts_;  // the waiting tasks, by their ready_at
-  std::map<Task, uint32_t> suspects_;       // with their runs_among_max
+  std::map<Instant, size_t> ready_counts_;     // the waiting tasks, by their ready_at
+  std::map<Task, uint32_t> suspects_;          // with their runs_among_max
   std::map<RetryOrder, const Task*> retries_;  // they point into lines_
   std::map<std::string, Revision> postponed_;  // the revisions that these tasks have in place of `created`
   size_t size_ = 0;

@@ -33,7 +33,8 @@ void count_skipped(SkipCause cause, uint64_t count, int64_t last, ScheduleProgre
 // Returns whether the namespace of the name is closed or moves. The leader writes nothing there.
 [[nodiscard]] bool is_in_closed_namespace(const keyspace::View& view, ByteView name);
 // Returns why the schedule could not put a task now, or NONE. The run before is not considered.
-[[nodiscard]] SkipCause obstacle_of(const SessionsBackend& backend, ByteView name, const ScheduleDefinition& definition);
+[[nodiscard]] SkipCause obstacle_of(const SessionsBackend& backend, ByteView name,
+                                    const ScheduleDefinition& definition);
 // A schedule from before access control has no creator. It needs none while its queue is in its own namespace.
 [[nodiscard]] bool needs_creator(const keyspace::View& view, ByteView name, const ScheduleDefinition& definition);
 // Returns whether access control lets the schedule put its tasks.

@@ -36,8 +36,9 @@ class ClientCertificates {
 
   // Returns those that have a connection or were shown recently, and forgets the others.
   [[nodiscard]] const std::map<std::string, Seen>& in_use(Instant now) {
-    std::erase_if(by_name_,
-                  [now](const auto& each) { return each.second.connections == 0 && now >= each.second.shown_at + kRecent; });
+    std::erase_if(by_name_, [now](const auto& each) {
+      return each.second.connections == 0 && now >= each.second.shown_at + kRecent;
+    });
     return by_name_;
   }
 
