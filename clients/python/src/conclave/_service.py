@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from typing import Any, TypeVar, Unpack
 
-from . import _limits, _threads, aio
+from . import _aio, _limits, _threads
 from ._administration import QueueSettings, _wire_settings
 from ._declarations import declare_pool, declare_queue, declare_schedule
 from ._engine import EngineHandle
@@ -70,7 +70,7 @@ def check_call(function: Function, role: str) -> None:
 
 
 class BaseService(abc.ABC):
-    client: "_threads.Client | aio.Client"
+    client: _threads.Client | _aio.Client
 
     def __init__(self, endpoints: Endpoints, grace: float, keep: float, around: Function | None, options: Arguments) -> None:
         if not checked_milliseconds("grace", grace, _limits.TTL_MAX):
@@ -161,7 +161,7 @@ class BaseService(abc.ABC):
         async def part(run: Run) -> None:
             engine = run.declarer._engine.get()
 
-            async def declare(term: "aio.Held") -> None:
+            async def declare(term: _aio.Held) -> None:
                 await declare_schedule(engine, name, named, may_change=True)
                 await term.wait()
 
@@ -222,7 +222,7 @@ class BaseService(abc.ABC):
             raise RuntimeError("the service is already running")
         if not self._parts:
             raise RuntimeError("the service has nothing to do: register a function with work(), serve(), lead() or cron() first")
-        return Run(lambda: type(self.client)(self._endpoints, **self._options), aio.Client(self._endpoints, **self._options),
+        return Run(lambda: type(self.client)(self._endpoints, **self._options), _aio.Client(self._endpoints, **self._options),
                    self._caller(), self._grace, self._keep, owns_process)
 
     def _start(self, run: Run) -> Reply[None]:

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack
 from typing import Any, Self, Unpack
 
-from . import aio
+from ._aio import Client, Held
 from ._handles import check_finished
 from ._options import Arguments, Endpoints
 from ._service import GRACE, BaseService, Function, judge_leader
@@ -15,13 +15,13 @@ from ._threads import SIGNAL_CHECK_INTERVAL
 class Service(BaseService):
     """Is like conclave.Service, for async functions. They run on the event loop that starts it."""
 
-    client: "aio.Client"
+    client: Client
 
     def __init__(self, endpoints: Endpoints = None, *, grace: float = GRACE, keep: float = 0,
-                 around: Callable[["aio.Held"], AbstractAsyncContextManager[object] | AbstractContextManager[object]] | None = None,
+                 around: Callable[[Held], AbstractAsyncContextManager[object] | AbstractContextManager[object]] | None = None,
                  **options: Unpack[Arguments]) -> None:
         super().__init__(endpoints, grace, keep, around, options)
-        self.client = aio.Client(endpoints, **options)
+        self.client = Client(endpoints, **options)
 
     async def __aenter__(self) -> Self:
         await self.start()
@@ -55,7 +55,7 @@ class Service(BaseService):
         if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function), type(function).__call__))):
             raise TypeError(f"expected an async function, not {function!r}; conclave.Service takes ordinary functions")
 
-        async def call(work: "aio.Held") -> None:
+        async def call(work: Held) -> None:
             async with AsyncExitStack() as stack:
                 stack.enter_context(self._at_work(what))
                 manager = self._around(work)
@@ -65,7 +65,7 @@ class Service(BaseService):
                     stack.enter_context(manager)
                 check_finished(await function(work))
 
-        async def lead(term: "aio.Held") -> None:
+        async def lead(term: Held) -> None:
             try:
                 await call(term)
             except asyncio.CancelledError as error:

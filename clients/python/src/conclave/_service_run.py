@@ -7,7 +7,7 @@ import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any
 
-from . import _threads, aio
+from . import _aio, _threads
 from ._errors import Unknown
 from ._log import log
 from ._runtime import call_on_io_thread, spawn
@@ -20,7 +20,7 @@ Part = Callable[["Run"], Coroutine[Any, Any, None]]
 
 
 class Run:
-    def __init__(self, connect: Callable[[], "_threads.Client | aio.Client"], declarer: "aio.Client",
+    def __init__(self, connect: Callable[[], _threads.Client | _aio.Client], declarer: _aio.Client,
                  call: Callable[[Callable[[], Any]], Awaitable[object]], grace: float, keep: float, owns_process: bool) -> None:
         # Leaders have a client of their own, so that they resign at once while the workers still drain.
         self.workers, self.leaders = connect(), connect()

@@ -1,0 +1,502 @@
+"""The client for asyncio, which conclave.aio exports. Each call awaits a coroutine on the IO thread."""
+import asyncio
+import contextlib
+import contextvars
+import inspect
+import math
+import os
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack
+
+from . import _administration, _schedules
+from ._cancellations import swallows_cancellation
+from ._claims import TERM_PAUSE, Candidacy, Leader, LockClaim, read_leader
+from ._closed_loops import closed_loops
+from ._engine import Engine, EngineHandle, logging_errors
+from ._enqueue import Batch, Enqueued, NewTask
+from ._errors import Error, Lost
+from ._following import Feed
+from ._grant import Grant
+from ._groups import GroupWatch, Registration, View
+from ._handles import AssignedItem, AssignedTask, Guard, check_finished, grant_of
+from ._keys import ByKey, Expected, KeyValue, Listing, Transaction, TxnResult, range_of_prefix, read_range
+from ._log import log
+from ._mailbox import call_soon
+from ._options import Arguments, Endpoints, read_options
+from ._outcomes import INTERRUPTED, Outcome, outcome_of
+from ._periods import PeriodicEnqueuer, PeriodRecord, checked_period_ms
+from ._replies import Reply
+from ._runtime import io_loop, now, submit
+from ._watches import Change, ElectionWatch, KeyWatch
+from ._wire import Key, Value, checked_seconds, encode
+from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_workers
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Held(Guard):
+    """A held lock or a term. It is true while the work may go on. With `ride_out`, only wait() waits out an outage."""
+
+    def __bool__(self) -> bool:
+        return self._objection() is None
+
+    def check(self) -> None:
+        """Raises Lost if the work must stop. Cancellation comes only at an `await`, so call this before each step."""
+        if objection := self._objection():
+            raise objection
+
+    async def wait(self, seconds: float | None = None) -> bool:
+        """Sleeps and returns True, or returns False as soon as the work must stop."""
+        return await self._wait(seconds, lambda: False)
+
+    async def _wait(self, seconds: float | None, is_over: Callable[[], bool]) -> bool:
+        grant, until = self._grant, math.inf if seconds is None else now() + checked_seconds("the time to wait", seconds)
+        changed = asyncio.Event()
+        with _listening(grant, changed.set):
+            await asyncio.sleep(0)
+            while (pause := grant.pause_before(-math.inf if is_over() else until)) is not None:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(pause):
+                        await changed.wait()
+                changed.clear()
+        return grant.tell(grant.ending()) is None
+
+    def _objection(self) -> Lost | None:
+        return self._grant.tell(self._grant.ending() or self._grant.doubt())
+
+
+class Item(AssignedItem, Held):
+    """An item of a pool. When it is wanted elsewhere it turns false, and its function is cancelled half a TTL later."""
+
+    async def wait_for_change(self, seconds: float | None = None) -> bool:
+        return await self._wait(seconds, self._has_new_value) and self._take_new_value()
+
+
+class Task(AssignedTask, Held):
+    """A task of a queue."""
+
+
+class Membership:
+    """This is true while the process is known to be a member."""
+
+    def __init__(self, registration: Registration) -> None:
+        self._registration = registration
+
+    def __bool__(self) -> bool:
+        return self._registration.is_member()
+
+    async def update(self, value: Value) -> None:
+        await _run(self._registration.update(encode(value)))
+
+
+class _Entries(Generic[T]):
+    """Unlike a generator, this goes on after a wait was cancelled, and has lost nothing."""
+
+    def __init__(self, feed: Feed[T]) -> None:
+        self._feed = feed
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        feed = self._feed
+        if feed.is_inherited or (not feed.entries and not await _run(feed.wait_for_entries())):
+            raise StopAsyncIteration
+        return feed.entries.popleft()
+
+
+def _as_method(call: Callable[Concatenate[Engine, P], Coroutine[Any, Any, T]],
+               ) -> Callable[Concatenate["Client", P], Coroutine[Any, Any, T]]:
+    async def method(client: "Client", /, *arguments: P.args, **options: P.kwargs) -> T:
+        return await _run(call(client._engine.get(), *arguments, **options))
+
+    _administration.describe_as_method(method, call)
+    return method
+
+
+class Client:
+    """A client that any number of tasks and event loops can share."""
+
+    def __init__(self, endpoints: Endpoints = None, **options: Unpack[Arguments]) -> None:
+        self._engine = EngineHandle(read_options(endpoints, options))
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    @contextlib.asynccontextmanager
+    async def lock(self, name: str, wait: float | None = None, *, shared: bool = False, at_once: int = 1, lock_delay: float = 0,
+                   note: str = "", ride_out: bool = False) -> AsyncIterator[Held]:
+        """Holds a lock for an `async with` block. If the lock is lost, the block is cancelled and Lost is raised."""
+        claim = LockClaim(self._engine.get(), asyncio.current_task(), name, wait=wait, shared=shared, at_once=at_once,
+                          lock_delay=lock_delay, note=note, ride_out=ride_out)
+        try:
+            with closed_loops.guarding(claim.start_release):
+                grant = claim.check_before_block(await _run(claim.acquire()))
+                with _cancelling(grant):
+                    yield Held(grant)
+        finally:
+            loss = await _result_of(claim.start_release())
+        if loss:
+            raise loss
+
+    async def once_per(self, name: str, period: float, function: Callable[[Held], Awaitable[object]], *, wait: float | None = None,
+                       lock_delay: float = 0, note: str = "", ride_out: bool = False) -> bool:
+        record = PeriodRecord(self._engine.get(), name, checked_period_ms(period))
+        if await _run(record.is_done()):
+            return False
+        was_called: bool | None = None
+        try:
+            async with self.lock(name, wait, lock_delay=lock_delay, note=note, ride_out=ride_out) as held:
+                is_due = not await _run(record.is_done_before_run())
+                if is_due:
+                    if await swallows_cancellation(_await_call(function, held, held._grant)):
+                        raise held._grant.ending() or Lost("CANCELLED", f"the work on {name!r} was cancelled, so it is no success")
+                    if held._grant.is_inherited:
+                        held.check()
+                    await _run(record.record_success(held._grant))
+                was_called = is_due
+        except Lost:
+            # A loss after the record was written changes nothing.
+            if was_called is None:
+                raise
+        return bool(was_called)
+
+    async def elect(self, name: str, lead: Callable[[Held], Awaitable[object]], *, value: Value = b"", priority: int = 0,
+                    ride_out: bool = False) -> None:
+        """Awaits `lead` for each term that the client wins, until close() or until `lead` raises."""
+        engine = self._engine.get()
+        with logging_errors(f"go on in the election {name!r}"):
+            while not engine.is_closed and not engine.is_inherited:
+                candidacy = Candidacy(engine, name, value=value, priority=priority, ride_out=ride_out)
+                try:
+                    with closed_loops.guarding(candidacy.start_release):
+                        if grant := await _run(candidacy.win()):
+                            with candidacy.suppress_own_loss():
+                                await _call(lead, Held(grant), grant)
+                finally:
+                    await _result_of(candidacy.start_release())
+                await asyncio.sleep(TERM_PAUSE)
+
+    async def leader(self, name: str) -> Leader | None:
+        return await _run(read_leader(self._engine.get(), name))
+
+    async def observe(self, name: str) -> AsyncGenerator[Leader | None, None]:
+        with _following(ElectionWatch(self._engine.get(), name)) as leaders:
+            async for leader in leaders:
+                yield leader
+
+    @contextlib.asynccontextmanager
+    async def join(self, group: str, member: str, value: Value = b"") -> AsyncIterator[Membership]:
+        registration = Registration(self._engine.get(), group, member, value)
+        try:
+            with closed_loops.guarding(registration.start_leaving):
+                await _run(registration.join())
+                yield Membership(registration)
+        finally:
+            await _result_of(registration.start_leaving())
+
+    async def watch_group(self, group: str) -> AsyncGenerator[View, None]:
+        engine = self._engine.get()
+        watch, loop = GroupWatch(engine, group), io_loop()
+        try:
+            with closed_loops.guarding(watch.stop):
+                while not engine.is_inherited and (view := await _run(watch.next_view())):
+                    yield view
+        finally:
+            loop.call_soon_threadsafe(watch.stop)
+
+    async def serve(self, pool: str, function: Callable[[Item], Awaitable[object]], *, capacity: int = 100, name: str | None = None,
+                    address: Value = b"", weight: int = 1, ride_out: bool = False) -> None:
+        with logging_errors(f"serve {pool!r}"):
+            await _run_worker(PoolWorker(self._engine.get(), pool, _in_tasks(function, Item), name=name, address=address,
+                                         capacity=capacity, weight=weight, ride_out=ride_out))
+
+    async def work(self, queues: str | Sequence[str], function: Callable[[Task], Awaitable[object]], *, at_once: int = 1,
+                   name: str | None = None, ride_out: bool = False, run_max: float | None = None) -> None:
+        with logging_errors(f"work on {queues!r}"):
+            await _run_worker(QueueWorker(self._engine.get(), queues, _in_tasks(function, Task), name=name, at_once=at_once,
+                                          ride_out=ride_out, run_max=run_max))
+
+    async def enqueue(self, queue: str, value: Value, *, name: str | None = None, delay: float = 0, prefix: str = "",
+                      if_absent: bool = False, unique_for: float = 0, guard: Guard | None = None) -> Enqueued:
+        task = NewTask(value, name=name, prefix=prefix, delay=delay)
+        return (await self.enqueue_many(queue, [task], if_absent=if_absent, unique_for=unique_for, guard=guard))[0]
+
+    async def enqueue_many(self, queue: str, tasks: Iterable[Value | NewTask], *, if_absent: bool = False, unique_for: float = 0,
+                           guard: Guard | None = None) -> list[Enqueued]:
+        return await _run(Batch(queue, tasks, if_absent, unique_for, grant_of(guard)).enqueue(self._engine.get()))
+
+    async def every(self, period: float, queue: str, value: Value, *, name: str | None = None) -> None:
+        with logging_errors(f"enqueue a periodic task to {queue!r}"):
+            await _run_worker(PeriodicEnqueuer(self._engine.get(), period, queue, value, name))
+
+    # The operators' calls
+    create_pool = _as_method(_administration.create_pool)
+    update_pool = _as_method(_administration.update_pool)
+    set_item_weights = _as_method(_administration.set_item_weights)
+    item_weights = _as_method(_administration.item_weights)
+    set_pool_pace = _as_method(_administration.set_pool_pace)
+    describe_pool = _as_method(_administration.describe_pool)
+    list_pools = _as_method(_administration.list_pools)
+    pool_items = _as_method(_administration.pool_items)
+    move_item = _as_method(_administration.move_item)
+    retry_items = _as_method(_administration.retry_items)
+    drain_worker = _as_method(_administration.drain_worker)
+    delete_pool = _as_method(_administration.delete_pool)
+    create_queue = _as_method(_administration.create_queue)
+    update_queue = _as_method(_administration.update_queue)
+    describe_queue = _as_method(_administration.describe_queue)
+    list_queues = _as_method(_administration.list_queues)
+    queue_tasks = _as_method(_administration.queue_tasks)
+    describe_task = _as_method(_administration.describe_task)
+    retry_tasks = _as_method(_administration.retry_tasks)
+    cancel_task = _as_method(_administration.cancel_task)
+    purge_queue = _as_method(_administration.purge_queue)
+    delete_queue = _as_method(_administration.delete_queue)
+    create_schedule = _as_method(_schedules.create_schedule)
+    describe_schedule = _as_method(_schedules.describe_schedule)
+    list_schedules = _as_method(_schedules.list_schedules)
+    pause_schedule = _as_method(_schedules.pause_schedule)
+    resume_schedule = _as_method(_schedules.resume_schedule)
+    run_schedule = _as_method(_schedules.run_schedule)
+    delete_schedule = _as_method(_schedules.delete_schedule)
+
+    async def get(self, key: Key, *, guard: Guard | None = None) -> KeyValue | None:
+        return (await self.txn(get=[key], guard=guard)).read[0]
+
+    async def put(self, key: Key, value: Value, *, guard: Guard | None = None) -> int:
+        return (await self.txn(put={key: value}, guard=guard)).revision
+
+    async def delete(self, key: Key, *, guard: Guard | None = None) -> bool:
+        return (await self.txn(delete=[key], guard=guard)).deleted > 0
+
+    async def txn(self, *, when: ByKey[Expected] | None = None, put: ByKey[Value] | None = None, delete: Key | Iterable[Key] = (),
+                  get: Key | Iterable[Key] = (), guard: Guard | None = None) -> TxnResult:
+        return await _run(Transaction(when, put, delete, get, grant_of(guard)).commit(self._engine.get()))
+
+    async def get_prefix(self, prefix: Key) -> Listing:
+        return await _run(read_range(self._engine.get(), range_of_prefix(prefix)))
+
+    async def delete_prefix(self, prefix: Key, *, guard: Guard | None = None) -> int:
+        return (await _run(Transaction(delete_prefix=prefix, guard=grant_of(guard)).commit(self._engine.get()))).deleted
+
+    def watch(self, key: Key, *, after: int | None = None) -> contextlib.AbstractAsyncContextManager[AsyncIterator[Change]]:
+        return _watching(KeyWatch(self._engine.get(), key, False, after))
+
+    def watch_prefix(self, prefix: Key, *, after: int | None = None) -> contextlib.AbstractAsyncContextManager[AsyncIterator[Change]]:
+        return _watching(KeyWatch(self._engine.get(), prefix, True, after))
+
+    def drain(self, *, keep: float = 0) -> None:
+        """This is an ordinary function, so it can be passed to add_signal_handler()."""
+        drain_workers(self._engine.get(), keep)
+
+    async def close(self) -> None:
+        await _result_of(submit(self._engine.get(to_close=True).close()))
+
+
+def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client:
+    """Returns a client, which connects on first use. This needs no `await` and no running event loop."""
+    return Client(endpoints, **options)
+
+
+async def to_thread(function: Callable[P, T], /, *arguments: P.args, **options: P.kwargs) -> T:
+    """Is like asyncio.to_thread(), but a cancellation waits for the thread. So nothing is released while the function still works."""
+    cancellation: asyncio.CancelledError | None = None
+
+    def call() -> T:
+        if cancellation:
+            raise Lost("CANCELLED", "the call was cancelled while it waited for a thread")
+        return function(*arguments, **options)
+
+    work = asyncio.get_running_loop().run_in_executor(None, contextvars.copy_context().run, call)
+    while not work.done():
+        try:
+            await asyncio.wait([work])
+        except asyncio.CancelledError as error:
+            cancellation = error
+    if cancellation:
+        raise cancellation from work.exception()
+    return work.result()
+
+
+async def _run(coroutine: Coroutine[Any, Any, T]) -> T:
+    future = submit(coroutine)
+    try:
+        closed_loops.add(future, asyncio.get_running_loop(), future.cancel)
+        return await future.on_this_loop()
+    except Error as error:
+        raise type(error)(error.reason, error.message) from None
+    finally:
+        closed_loops.discard(future)
+        future.cancel()
+
+
+@contextlib.contextmanager
+def _following(feed: Feed[T]) -> Iterator[AsyncIterator[T]]:
+    loop = io_loop()
+    try:
+        with closed_loops.guarding(feed.stop):
+            yield _Entries(feed)
+    finally:
+        loop.call_soon_threadsafe(feed.stop)
+
+
+@contextlib.asynccontextmanager
+async def _watching(watch: KeyWatch) -> AsyncIterator[AsyncIterator[Change]]:
+    with _following(watch) as changes:
+        await _run(watch.establish())
+        yield changes
+
+
+async def _result_of(future: Reply[T]) -> T:
+    """The work behind the future continues even if the caller is cancelled. A forked child has no running loop to wait on."""
+    return future.result() if future.done() else await future.on_this_loop()
+
+
+async def _run_worker(worker: Worker | PeriodicEnqueuer) -> None:
+    def on_closed_loop() -> None:
+        log.error("Conclave: a worker ends and gives back its work, because its event loop was closed")
+        worker.stop()
+
+    running, pid = submit(worker.run()).on_this_loop(), os.getpid()
+    try:
+        with closed_loops.guarding(on_closed_loop):
+            await asyncio.shield(running)
+    finally:
+        if os.getpid() == pid:
+            io_loop().call_soon_threadsafe(worker.stop)
+            await asyncio.wait([running])
+
+
+def _in_tasks(function: Callable[[T], Awaitable[object]], wrap: Callable[[Work], T]) -> StartWork:
+    if not callable(function):
+        raise TypeError(f"expected an async function, not {function!r}")
+    loop = asyncio.get_running_loop()
+    caller = asyncio.current_task()
+    assert caller
+    earlier_cancellations = caller.cancelling()
+
+    async def run(work: Work) -> bool:
+        """Returns whether the function was interrupted, although it has returned."""
+        try:
+            call = _call(function, wrap(work), work.grant)
+            # An item is given back however its function ends.
+            was_cancelled = await (swallows_cancellation(call) if work.grant.task_key else call)
+        except asyncio.CancelledError as error:
+            # Cancelled work is handed out again at once, so a cancellation that only leaked must count as a failure.
+            if (task := asyncio.current_task()) and not task.cancelling():
+                raise RuntimeError("the function awaited something that was cancelled") from error
+            raise
+        if was_cancelled and not work.grant.ending() and caller.cancelling() == earlier_cancellations:
+            # The worker goes on, so a function that does this every time must use up the task's attempts.
+            raise RuntimeError("the function returned after its asyncio task was cancelled; if it has finished, it must call uncancel()")
+        return bool(was_cancelled)
+
+    def judge(work: Work, task: asyncio.Task[bool]) -> Outcome:
+        if task.cancelled() or (task.exception() is None and task.result()):
+            return INTERRUPTED
+        return outcome_of(work.key, work.grant, task.exception())
+
+    def begin(work: Work, outcome: Reply[Outcome]) -> None:
+        def on_end(task: asyncio.Task[bool]) -> None:
+            if not outcome.done():
+                try:
+                    outcome.set_result(judge(work, task))
+                except Exception as error:
+                    outcome.set_exception(error)
+
+        task = loop.create_task(run(work))
+        task.add_done_callback(on_end)
+        # This also keeps the task alive, to which its loop refers only weakly.
+        outcome.add_done_callback(lambda outcome: call_soon(loop, task.cancel) if outcome.cancelled() else None)
+
+    def start(work: Work) -> Reply[Outcome]:
+        outcome: Reply[Outcome] = Reply()
+        closed_loops.add(outcome, loop, lambda: outcome.set_result(INTERRUPTED))
+        outcome.add_done_callback(closed_loops.discard)
+        call_soon(loop, lambda: begin(work, outcome))
+        return outcome
+
+    return start
+
+
+async def _call(function: Callable[[T], Awaitable[object]], argument: T, grant: Grant) -> None:
+    with _cancelling(grant):
+        await _await_call(function, argument, grant)
+
+
+async def _await_call(function: Callable[[T], Awaitable[object]], argument: T, grant: Grant) -> None:
+    grant.begin()
+    # An ordinary function has done its work by the time it returns. Failing it would only repeat that work.
+    result = function(argument)
+    check_finished(await result if inspect.isawaitable(result) else result)
+
+
+@contextlib.contextmanager
+def _listening(grant: Grant, callback: Callable[[], object]) -> Iterator[None]:
+    """Calls back on the running event loop after each change of the grant."""
+    loop = asyncio.get_running_loop()
+
+    def listener() -> None:
+        call_soon(loop, callback)
+
+    grant.listeners.add(listener)
+    try:
+        if grant.ending():
+            listener()
+        yield
+    finally:
+        grant.listeners.discard(listener)
+
+
+@contextlib.contextmanager
+def _cancelling(grant: Grant) -> Iterator[None]:
+    """Cancels the block when its work must end, and turns that cancellation into Lost, as asyncio.timeout() does."""
+    task = asyncio.current_task()
+    assert task
+    earlier_cancellations = task.cancelling()
+    is_active = True
+    cause: Lost | None = None
+    timer: asyncio.TimerHandle
+
+    def cancel() -> None:
+        nonlocal cause
+        if is_active and not cause and grant.reason_to_cancel():
+            cause = grant.tell(grant.ending())
+            task.cancel()
+
+    def on_change() -> None:
+        if ending := grant.ending():
+            if ending.reason == "WANTED":
+                # Nothing is lost yet, so the work gets time to end by itself.
+                asyncio.get_running_loop().call_later(grant.core.ttl / 2, cancel)
+            else:
+                cancel()
+
+    def watch_clock() -> None:
+        nonlocal timer
+        if grant.loss():
+            cancel()
+        else:
+            timer = task.get_loop().call_later(grant.time_to_jeopardy(), watch_clock)  # noqa: F821
+
+    timer = task.get_loop().call_later(grant.time_to_jeopardy(), watch_clock)
+    try:
+        with _listening(grant, on_change):
+            yield
+    except asyncio.CancelledError:
+        # A cancellation that somebody else has requested as well must go on.
+        if cause and task.cancelling() == earlier_cancellations + 1:
+            raise cause from None
+        raise
+    finally:
+        is_active = False
+        timer.cancel()
+        # It refers to itself, and so would keep the task and its exception until a garbage collection.
+        del watch_clock
+        if cause:
+            task.uncancel()
