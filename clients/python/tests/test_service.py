@@ -63,6 +63,7 @@ def test_a_stop_keeps_to_its_grace_and_releases_nothing_that_runs(client, caplog
     assert 1 <= time.monotonic() - stopped_at < 5
     eventually(lambda: client.describe_task("polite", "t").state == "WAITING" and "the queue 'deaf' and the election 'e'" in caplog.text)
     assert client.describe_task("polite", "t").attempts == 0
+    eventually(lambda: "'polite/t' returned after it was told to stop" in caplog.text)
     assert client.describe_task("deaf", "t").state == "RUNNING" and client.leader("e")
     may_end.set()
     eventually(lambda: not client.queue_tasks("deaf") and not client.leader("e"))
@@ -91,6 +92,8 @@ def test_a_refusal_ends_the_whole_service(client, caplog):
         getattr(service, verb)("zone", *more)(print)
         with raises(conclave.Rejected, "PERMISSION_DENIED"):
             service.run()
+        with raises(conclave.Rejected, "PERMISSION_DENIED"):
+            service.wait_until_ready()
         assert not service.is_healthy and service.error and not client.leader("allowed")
     eventually(lambda: caplog.text.count("the service ends") >= 4)
 
@@ -105,13 +108,95 @@ def test_a_bad_cron_line_ends_its_copy_while_the_old_release_runs(client):
             eventually(lambda: not new.is_healthy)
 
 
-def test_a_pool_that_differs_still_gets_its_shards(client, caplog):
+@pytest.mark.parametrize("can_declare", [True, False])
+def test_a_pool_that_differs_still_gets_its_shards_and_a_new_queue_its_settings(client, caplog, monkeypatch, can_declare):
+    call = conclave._cluster.Cluster.call
+    if not can_declare:
+        monkeypatch.setattr("conclave._cluster._NEWER_PATHS", [path.replace("declare", "new") for path in conclave._cluster._NEWER_PATHS])
+        monkeypatch.setattr("conclave._cluster.Cluster.call",
+                            lambda self, path, *more, **options: call(self, path.replace("declare", "new"), *more, **options))
     client.create_pool("p", shards=2, rejoin=5)
     service, served = conclave.Service(), set()
     service.serve("p", shards=4, rejoin=1)(lambda item: served.add(item.name) or item.wait())
+    service.work("q", attempts=2, paused=True)(print)
     with service:
-        eventually(lambda: len(served) == 4 and "POOL_DIFFERS" in caplog.text)
+        service.wait_until_ready(LIMIT)
+        eventually(lambda: len(served) == 4 and ("keeps settings" if can_declare else "POOL_DIFFERS") in caplog.text)
     assert client.describe_pool("p").rejoin == 5
+    assert client.describe_queue("q").settings == {"attempts": 2, "paused": True}
+
+
+def test_a_standby_is_ready_and_stays_so_in_an_outage(site, client, caplog):
+    first, second = conclave.Service(grace=1), conclave.Service(grace=1)
+    for service in first, second:
+        for register in (service.work("q"), service.serve("p"), service.lead("e"), service.cron("c", YEARLY)):
+            register(lambda work: work.wait())
+    with first:
+        first.wait_until_ready(LIMIT)
+        with second:
+            second.wait_until_ready(LIMIT)
+            assert client.describe_queue("q").workers == len(site.members("p.workers")) == 2 and client.describe_schedule("c")
+            site.cluster.servers[0].kill()
+            eventually(lambda: "still trying" in caplog.text)
+            assert second.is_ready
+    with raises(conclave.Rejected, "CLIENT_CLOSED"):
+        second.wait_until_ready()
+
+
+def test_one_copy_has_room_for_all_shards_unless_it_has_a_capacity(client, caplog):
+    service = conclave.Service()
+    for register in (service.serve("all", shards=101), service.serve("some", shards=5, capacity=2)):
+        register(lambda item: item.wait())
+    with service:
+        eventually(lambda: [each.capacity for pool in client.list_pools() for each in client.describe_pool(pool.name).workers] == [101, 2])
+    eventually(lambda: "5 shards of 'some' need 3 copies" in caplog.text)
+
+
+def test_one_function_serves_queues_by_priority(client):
+    service, seen = conclave.Service(), []
+    service.work(["high", "low"], attempts=2)(lambda task: seen.append(task.queue))
+    with pytest.raises(ValueError, match="other settings"):
+        service.work("low", attempts=3)
+    for name in ("low", "high", "high"):
+        client.enqueue(name, "")
+    with service:
+        eventually(lambda: len(seen) == 3)
+    assert seen == ["high", "high", "low"] and client.describe_queue("low").settings == {"attempts": 2}
+
+
+def test_it_logs_attempts_deaths_and_short_terms(client, caplog):
+    service = conclave.Service()
+    service.work("q", attempts=2, backoff=0.01)(lambda _: 1 / 0)
+    service.lead("e")(lambda _: None)
+    client.enqueue("q", "", name="t")
+    with service:
+        eventually(lambda: "'q/t' is dead after attempt 2" in caplog.text and "'e' keeps returning at once" in caplog.text)
+    assert "'q/t' has failed in attempt 1" in caplog.text and caplog.text.count("is dead") == 1
+
+
+def test_a_blocked_event_loop_leaves_its_tasks_to_others_until_it_runs_again(client):
+    service, own, others = conclave.aio.Service(ttl=3), [], []
+
+    @service.work("q", at_once=4)
+    async def record(task):
+        own.append(task.name)
+
+    async def main():
+        async with service:
+            await service.wait_until_ready(LIMIT)
+            # The loop is blocked from here until the next `await`.
+            client.enqueue_many("q", [""] * 8)
+            eventually(lambda: client.describe_queue("q").running == 4)
+            eventually(lambda: client.describe_queue("q").waiting == 8)
+            working = background(client.work, "q", lambda task: others.append(task.attempt))
+            eventually(lambda: len(others) == 8)
+            client.drain()
+            working.result(LIMIT)
+            client.enqueue("q", "", name="later")
+            await asyncio.to_thread(eventually, lambda: own)
+
+    asyncio.run(main())
+    assert (own, others) == (["later"], [1] * 8)
 
 
 def test_it_stops_in_the_outage_in_which_it_started(site, caplog):
@@ -121,7 +206,9 @@ def test_it_stops_in_the_outage_in_which_it_started(site, caplog):
         register(print)
     with service:
         eventually(lambda: "still trying" in caplog.text)
-        assert service.is_healthy
+        assert service.is_healthy and not service.is_ready
+        with raises(conclave.NotApplied, "TIMED_OUT"):
+            service.wait_until_ready(0.05)
         stopped_at = time.monotonic()
     assert time.monotonic() - stopped_at < 5
 

@@ -23,7 +23,7 @@ from ._keys import ByKey, Expected, KeyValue, Listing, Transaction, TxnResult, r
 from ._log import log
 from ._mailbox import call_soon
 from ._options import Arguments, Endpoints, read_options
-from ._outcomes import INTERRUPTED, Outcome, outcome_of
+from ._outcomes import INTERRUPTED, Outcome, outcome_of, returned_too_late
 from ._periods import PeriodicEnqueuer, PeriodRecord, checked_period_ms
 from ._replies import Reply
 from ._runtime import io_loop, now, submit
@@ -397,8 +397,10 @@ def _in_tasks(function: Callable[[T], Awaitable[object]], wrap: Callable[[Work],
         return bool(was_cancelled)
 
     def judge(work: Work, task: asyncio.Task[bool]) -> Outcome:
-        if task.cancelled() or (task.exception() is None and task.result()):
+        if task.cancelled():
             return INTERRUPTED
+        if task.exception() is None and task.result():
+            return returned_too_late(work.grant)
         return outcome_of(work.key, work.grant, task.exception())
 
     def begin(work: Work, outcome: Reply[Outcome]) -> None:

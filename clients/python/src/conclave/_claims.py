@@ -94,6 +94,8 @@ class Claim:
             self._withdraw()
             session = self._engine.session(session_number)
             operation = session.operations.claim(self._kind, self._body, (self._name, ""), deadline, wait_until)
+            if self._kind == "campaign":
+                operation.on_accepted = lambda: self._engine.on_registered("election", self._name)
             self._attempt = (session, operation)
             ended = await session.start(operation)
             if ended.outcome == "done" and (not session.may_work() or operation.stage is not Stage.HELD):

@@ -48,6 +48,8 @@ class Engine:
         self.is_closed = False
         self.is_draining = False
         self.activities: set[Activity] = set()
+        # A service learns here that the cluster has accepted a worker or candidate. The arguments are as in ("queue", "emails").
+        self.on_registered: Callable[[str, str], None] = lambda _kind, _name: None
         self.turns = Turns()
         # A session can have one claim on a name. Everything uses session zero, except for further holders of one lock.
         self.sessions: dict[int, Session] = {}

@@ -33,11 +33,13 @@ class Grant:
         self.listeners: set[Callable[[], object]] = set()
         # The application has seen that it must stop, so its function may have returned with the work unfinished.
         self.was_told_to_stop = False
-        # The application's function has been called, or is about to be.
-        self.has_begun = False
+        # Whether the application's function is called. begin() and prevent_begin() race, and the first entry counts.
+        self._may_begin: list[bool] = []
         # A task's key, and whether the application is completing the task by deleting that key itself.
         self.task_key = ""
         self.is_completing = False
+        # The number of a task's attempt, for the log.
+        self.attempt = 0
         # An item's value and its mod revision, once the key has been written again.
         self.new_value: tuple[bytes, int] | None = None
         self._ride_out = ride_out
@@ -70,10 +72,16 @@ class Grant:
 
     def begin(self) -> None:
         """Raises Lost if it is too late to call the function. The process may have been paused or busy since the grant."""
-        # The worker stops the grant before it reads this, so it never gives back a task whose function is then called.
-        self.has_begun = True
-        if too_late := self.ending() if self.has_timed_out else self.loss():
+        self._may_begin.append(True)
+        if not self._may_begin[0]:
+            self.lose("NOT_BEGUN", "it was given back")
+        if too_late := self.loss():
             raise too_late
+
+    def prevent_begin(self) -> bool:
+        """Returns True if the function has not been called. It then never will be."""
+        self._may_begin.append(False)
+        return not self._may_begin[0]
 
     def lose(self, reason: str, message: str) -> None:
         self._loss = self._loss or (reason, message)

@@ -55,6 +55,9 @@ class Log:
     def debug(self, message: str, *arguments: object, exc_info: BaseException | None = None) -> None:
         self._add(logging.DEBUG, message, arguments, exc_info)
 
+    def info(self, message: str, *arguments: object) -> None:
+        self._add(logging.INFO, message, arguments, None)
+
     def warning(self, message: str, *arguments: object) -> None:
         self._add(logging.WARNING, message, arguments, None)
 

@@ -9,6 +9,7 @@ import heapq
 import itertools
 import math
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Literal
 
@@ -65,6 +66,8 @@ class Operation:
     token: int = 0
     revision: int = 0
     was_queued: bool = False
+    # This is called when the cluster has granted or queued the claim.
+    on_accepted: Callable[[], None] | None = None
     early_notifications: list[Message] = field(default_factory=list)
     deadline: float = math.inf
     wait_until: float = math.inf
@@ -272,6 +275,8 @@ class Operations:
         if operation.name is None:
             self._finish(operation, "done", answer=answer)
             return
+        if operation.on_accepted:
+            operation.on_accepted()
         # A join has no list of claims, and its revision serves as its token.
         state = answer["claims"][0] if "claims" in answer else {"granted": True, "token": answer.get("revision", 0)}
         operation.revision = int_field(answer, "revision") or int_field(state, "token")

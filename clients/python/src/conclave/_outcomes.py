@@ -24,12 +24,20 @@ class Outcome:
 INTERRUPTED = Outcome(was_interrupted=True)
 
 
+def returned_too_late(grant: Grant) -> Outcome:
+    """Judges a function that has returned after it was told to stop."""
+    if grant.task_key and not grant.is_completing and not grant.has_timed_out:
+        log.warning("Conclave: the function for %r returned after it was told to stop, so the task is given back and may run again",
+                    grant.task_key)
+    return INTERRUPTED
+
+
 def outcome_of(key: str, grant: Grant, error: BaseException | None) -> Outcome:
     """Judges a function that has just returned or raised, and logs its failure."""
     if grant.is_inherited:
         return INTERRUPTED
     if error is None:
-        return Outcome(was_interrupted=grant.was_told_to_stop)
+        return returned_too_late(grant) if grant.was_told_to_stop else Outcome()
     if grant.has_timed_out:
         log.error("Conclave: the work on %r has ended here, after run_max", key, exc_info=error)
         return INTERRUPTED
@@ -40,9 +48,10 @@ def outcome_of(key: str, grant: Grant, error: BaseException | None) -> Outcome:
     if grant.task_key and isinstance(unwrapped(error), Postpone):
         release_frames(error)
         return Outcome(failure=failure, is_postponed=True)
+    attempt = f" in attempt {grant.attempt}" if grant.attempt else ""
     if isinstance(error, RetryAfter | DoNotRetry):
-        log.warning("Conclave: the work on %r has failed: %s", key, failure["error"].removeprefix("conclave."))
+        log.warning("Conclave: the work on %r has failed%s: %s", key, attempt, failure["error"].removeprefix("conclave."))
         release_frames(error)
     else:
-        log.error("Conclave: the work on %r has failed", key, exc_info=error)
+        log.error("Conclave: the work on %r has failed%s", key, attempt, exc_info=error)
     return Outcome(failure=failure)

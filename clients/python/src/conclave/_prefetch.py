@@ -2,6 +2,7 @@
 import asyncio
 import contextlib
 import math
+from collections.abc import Callable
 
 from . import _limits
 from ._administration import may_tasks_wait
@@ -61,15 +62,15 @@ class Prefetcher:
             session.wake()
             return False
 
-    async def run(self, session: Session) -> None:
-        """Adjusts the capacity until the session ends. It makes one change at a time, so that none overtakes another."""
+    async def run(self, session: Session, is_over: Callable[[], bool]) -> None:
+        """Adjusts the capacity until `is_over`. It makes one change at a time, so that none overtakes another."""
         ahead = 0
-        while not session.core.has_ended:
-            wanted = await self._next_wanted(session, ahead)
-            if wanted != ahead and not session.core.has_ended:
+        while not is_over():
+            wanted = await self._next_wanted(session, ahead, is_over)
+            if wanted != ahead and not is_over():
                 self._ahead_until = math.inf
                 ahead = wanted if await self._ask(session, wanted) else max(ahead, wanted)
-            if ahead == 0 or session.core.has_ended:
+            if ahead == 0 or is_over():
                 self._ahead_until = min(self._ahead_until, now() + self._engine.options.timeout)
 
     async def _ask(self, session: Session, ahead: int) -> bool:
@@ -83,14 +84,14 @@ class Prefetcher:
             self._decide(False)
         return ended.outcome == "done"
 
-    async def _next_wanted(self, session: Session, ahead: int) -> int:
+    async def _next_wanted(self, session: Session, ahead: int, is_over: Callable[[], bool]) -> int:
         """Watches the worker for an interval. An idle one sets no timer."""
         self._done = 0
-        await session.wait_until(lambda: ahead or self._done or session.core.has_ended)
+        await session.wait_until(lambda: ahead or self._done or is_over())
         begun_at = now()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(INTERVAL):
-                await session.wait_until(lambda: self._is_stalled or session.core.has_ended)
+                await session.wait_until(lambda: self._is_stalled or is_over())
             self._is_stalled = False
             self._decide(False)
         wanted = tasks_ahead(self._handlers, ahead, self._done, now() - begun_at)

@@ -6,25 +6,24 @@ import contextvars
 import datetime
 import functools
 import inspect
+import math
 import os
-import threading
 import weakref
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any, TypeVar, Unpack
 
 from . import _aio, _limits, _threads
 from ._administration import QueueSettings, _wire_settings
 from ._declarations import declare_pool, declare_queue, declare_schedule
-from ._engine import EngineHandle
-from ._errors import Rejected
+from ._errors import NotApplied, Rejected
 from ._handles import Guard
 from ._log import log
 from ._options import Arguments, Endpoints
 from ._replies import Reply, finished
 from ._runtime import now, submit
-from ._service_run import Part, Run
+from ._service_run import Part, Run, subject
 from ._signals import stopping_on_signals
-from ._wire import Message, Value, checked_milliseconds, checked_name, encode
+from ._wire import Message, Value, checked_milliseconds, checked_name, checked_seconds, encode
 
 F = TypeVar("F", bound=Callable[[Any], object])
 Function = Callable[[Any], Any]
@@ -34,7 +33,13 @@ GRACE = 25.0
 # A leader that has failed campaigns again after this many seconds. The pause doubles while it keeps failing.
 LEADER_PAUSE_MIN = 1.0
 LEADER_PAUSE_MAX = 10.0
-# In a test, a start waits this long for the declarations. It must not fail, because the test may have stopped the server on purpose.
+# A leader's function is reported when it has ended this many terms in a row by returning within LEADER_PAUSE_MIN.
+SHORT_TERMS_MAX = 3
+# That of Client.serve().
+DEFAULT_CAPACITY = 100
+# A wait for readiness polls, so that it works on any thread or event loop, and can begin before the start.
+READY_INTERVAL = 0.01
+# In a test, a start waits this long for readiness. It must not fail, because the test may have stopped the server on purpose.
 TEST_START_TIMEOUT = 5.0
 
 # The service whose function is running.
@@ -84,8 +89,9 @@ class BaseService(abc.ABC):
         self._parts: dict[str, Part] = {}
         # The part to which each running call of a function belongs.
         self._working: dict[object, str] = {}
-        # For each queue, pool and schedule, whether the present run has tried to declare it.
-        self._declared: dict[str, threading.Event] = {}
+        self._registrations: set[str] = set()  # see Run.unregistered
+        self._queue_settings: dict[str, QueueSettings] = {}
+        self._short_terms: dict[str, int] = {}
         self._last_run: Run | None = None
 
     @abc.abstractmethod
@@ -102,33 +108,54 @@ class BaseService(abc.ABC):
         return self._run is not None and not self._run.is_stopping
 
     @property
+    def is_ready(self) -> bool:
+        """This is true once all parts are declared and registered, until the service stops or fails. An outage does not take it back."""
+        run = self._run
+        return run is not None and not run.is_stopping and not run.unregistered
+
+    @property
     def error(self) -> BaseException | None:
         """What has ended the service since its last start, such as a missing permission."""
         return self._run.error if self._run else None
 
-    def work(self, queue: str, *, at_once: int = 1, name: str | None = None, ride_out: bool = False, run_max: float | None = None,
-             **settings: Unpack[QueueSettings]) -> Callable[[F], F]:
-        """Decorates the function for a queue's tasks. The options are those of Client.work() and Client.create_queue()."""
+    def work(self, queue: str | Sequence[str], *, at_once: int = 1, name: str | None = None, ride_out: bool = False,
+             run_max: float | None = None, **settings: Unpack[QueueSettings]) -> Callable[[F], F]:
+        """Decorates the function for a queue's tasks. The options are those of Client.work() and Client.create_queue().
+
+        Several queues share `at_once`, and each has the settings. One is served only while those before it have nothing.
+        """
         _wire_settings(settings)
-        what = f"the queue {checked_name(queue)!r}"
+        queues = [checked_name(each) for each in (queue if isinstance(queue, Sequence) and not isinstance(queue, str) else [queue])]
+        if not queues:
+            raise ValueError("the list of queues is empty")
+        for each in queues:
+            if settings and self._queue_settings.setdefault(each, settings) != settings:
+                raise ValueError(f"the service already has other settings for the queue {each!r}")
 
         async def part(function: Function, run: Run) -> None:
-            if await self._declare(run, what, declare_queue(run.declarer._engine.get(), queue, settings)):
-                await run.call(lambda: run.workers.work(queue, function, at_once=at_once, name=name, ride_out=ride_out, run_max=run_max))
+            for each in queues:
+                if not await run.unless_stopped(declare_queue(run, each, self._queue_settings.get(each, {}))):
+                    return
+            await run.call(lambda: run.workers.work(queue, function, at_once=at_once, name=name, ride_out=ride_out, run_max=run_max))
 
-        return self._decorator(what, part)
+        return self._decorator(subject("queue", queues[0]), part)
 
-    def serve(self, pool: str, *, shards: int = 0, delay: float = 0, rejoin: float = 0, capacity: int = 100, name: str | None = None,
-              address: Value = b"", weight: int = 1, ride_out: bool = False) -> Callable[[F], F]:
-        """Decorates the function for a pool's items. The options are those of Client.create_pool() and Client.serve()."""
-        what = f"the pool {checked_name(pool)!r}"
+    def serve(self, pool: str, *, shards: int = 0, delay: float | None = None, rejoin: float | None = None, capacity: int | None = None,
+              name: str | None = None, address: Value = b"", weight: int = 1, ride_out: bool = False) -> Callable[[F], F]:
+        """Decorates the function for a pool's items. The options are those of Client.create_pool() and Client.serve().
 
+        By default, the capacity lets one copy serve all shards, up to 4,000.
+        """
         async def part(function: Function, run: Run) -> None:
-            if await self._declare(run, what, declare_pool(run.declarer._engine.get(), pool, shards, delay, rejoin)):
-                await run.call(lambda: run.workers.serve(pool, function, capacity=capacity, name=name, address=address, weight=weight,
+            if await run.unless_stopped(declare_pool(run, pool, shards, delay, rejoin)):
+                room = min(max(shards, DEFAULT_CAPACITY), _limits.ITEMS_PER_WORKER_MAX) if capacity is None else capacity
+                if 0 < room < shards:
+                    log.warning("Conclave: the %d shards of %r need %d copies with a capacity of %d", shards, pool,
+                                math.ceil(shards / room), room)
+                await run.call(lambda: run.workers.serve(pool, function, capacity=room, name=name, address=address, weight=weight,
                                                          ride_out=ride_out))
 
-        return self._decorator(what, part)
+        return self._decorator(subject("pool", checked_name(pool)), part)
 
     def lead(self, election: str, *, value: Value = b"", priority: int = 0, ride_out: bool = False) -> Callable[[F], F]:
         """Decorates the function for each term. If it raises, the service logs that, resigns, pauses and campaigns again."""
@@ -141,7 +168,7 @@ class BaseService(abc.ABC):
                     return
                 pause = min(2 * pause, LEADER_PAUSE_MAX) if pause and now() - began_at < LEADER_PAUSE_MAX else LEADER_PAUSE_MIN
 
-        return self._decorator(f"the election {checked_name(election)!r}", part, is_leader=True)
+        return self._decorator(subject("election", checked_name(election)), part, is_leader=True)
 
     def cron(self, name: str, expression: str, *, time_zone: str | datetime.tzinfo | None = None, value: Value | None = None,
              late_max: float | None = None, start_within: float | None = None, allow_overlap: bool | None = None, at_once: int = 1,
@@ -156,7 +183,7 @@ class BaseService(abc.ABC):
                          "start_within_ms": start_within and checked_milliseconds("start_within", start_within, _limits.LATE_MAX)}
         named = {field: setting for field, setting in line.items() if setting is not None}
         register_worker = self.work(name, at_once=at_once, ride_out=ride_out, run_max=run_max, **settings)
-        what = f"the schedule {name!r}"
+        election = f"{name}.declarer"
 
         async def part(run: Run) -> None:
             engine = run.declarer._engine.get()
@@ -166,13 +193,13 @@ class BaseService(abc.ABC):
                 await term.wait()
 
             # A bad line must end the first copy of its release, and not all of them once the old release is gone.
-            if await self._declare(run, what, declare_schedule(engine, name, named, may_change=False)):
-                await run.unless_stopped(run.declarer.elect(f"{name}.declarer", declare))
+            if await run.unless_stopped(declare_schedule(engine, name, named, may_change=False)):
+                await run.unless_stopped(run.declarer.elect(election, declare))
 
         def register(function: F) -> F:
             register_worker(function)
-            self._parts[what] = part
-            self._declared[what] = threading.Event()
+            self._parts[subject("schedule", name)] = part
+            self._registrations.add(subject("election", election))
             return function
 
         return register
@@ -185,18 +212,31 @@ class BaseService(abc.ABC):
                 raise ValueError(f"the service already has a function for {what}")
             check_call(function, f"the function for {what}")
             self._parts[what] = functools.partial(part, self._wrap(function, what, is_leader))
-            if not is_leader:
-                self._declared[what] = threading.Event()
+            self._registrations.add(what)
             return function
 
         return register
 
-    async def _declare(self, run: Run, what: str, declaration: Coroutine[Any, Any, object]) -> bool:
-        """Returns whether the service goes on."""
-        try:
-            return await run.unless_stopped(declaration)
-        finally:
-            self._declared[what].set()
+    def _pauses_until_ready(self, timeout: float | None) -> Iterator[float]:
+        deadline = math.inf if timeout is None else now() + checked_seconds("timeout", timeout)
+        while not self.is_ready:
+            run = self._run
+            if run and run.is_stopping:
+                raise run.error or Rejected("CLIENT_CLOSED", "the service has stopped")
+            if now() >= deadline:
+                awaited = ", ".join(sorted(run.unregistered.copy())) if run else "its start"
+                raise NotApplied("TIMED_OUT", f"the service is not ready, and waits for {awaited}")
+            yield READY_INTERVAL
+
+    @contextlib.contextmanager
+    def _leading(self, term: Guard) -> Iterator[None]:
+        began_at = now()
+        yield
+        is_short = now() - began_at < LEADER_PAUSE_MIN and not term._grant.ending()
+        count = self._short_terms[term.name] = self._short_terms.get(term.name, 0) + 1 if is_short else 0
+        if count == SHORT_TERMS_MAX:
+            log.warning("Conclave: the leader of %r keeps returning at once, which ends its term. To stay the leader, it must run "
+                        "until it is told to stop", term.name)
 
     @contextlib.contextmanager
     def _at_work(self, what: str) -> Iterator[None]:
@@ -223,20 +263,12 @@ class BaseService(abc.ABC):
         if not self._parts:
             raise RuntimeError("the service has nothing to do: register a function with work(), serve(), lead() or cron() first")
         return Run(lambda: type(self.client)(self._endpoints, **self._options), _aio.Client(self._endpoints, **self._options),
-                   self._caller(), self._grace, self._keep, owns_process)
+                   self._caller(), self._grace, self._keep, owns_process, self._registrations)
 
     def _start(self, run: Run) -> Reply[None]:
         self._last_run = run
         _started.add(self)
-        for declared in self._declared.values():
-            declared.clear()
-        ended = submit(run.supervise(self._parts, self._working))
-        # Only a test redirects clients, and its next line may use a queue, pool or schedule.
-        if EngineHandle.redirect:
-            deadline = now() + TEST_START_TIMEOUT
-            for declared in self._declared.values():
-                declared.wait(deadline - now())
-        return ended
+        return submit(run.supervise(self._parts, self._working))
 
     @contextlib.contextmanager
     def _running_with_signals(self) -> Iterator[Reply[None]]:

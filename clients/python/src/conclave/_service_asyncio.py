@@ -2,13 +2,14 @@
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, suppress
 from typing import Any, Self, Unpack
 
 from ._aio import Client, Held
+from ._engine import EngineHandle
 from ._handles import check_finished
 from ._options import Arguments, Endpoints
-from ._service import GRACE, BaseService, Function, judge_leader
+from ._service import GRACE, TEST_START_TIMEOUT, BaseService, Function, judge_leader
 from ._threads import SIGNAL_CHECK_INTERVAL
 
 
@@ -43,6 +44,13 @@ class Service(BaseService):
 
     async def start(self) -> None:
         self._start(self._new_run(owns_process=False))
+        if EngineHandle.redirect:
+            with suppress(Exception):
+                await self.wait_until_ready(TEST_START_TIMEOUT)
+
+    async def wait_until_ready(self, timeout: float | None = None) -> None:
+        for pause in self._pauses_until_ready(timeout):
+            await asyncio.sleep(pause)
 
     async def stop(self) -> None:
         await self._request_stop().on_this_loop()
@@ -67,7 +75,8 @@ class Service(BaseService):
 
         async def lead(term: Held) -> None:
             try:
-                await call(term)
+                with self._leading(term):
+                    await call(term)
             except asyncio.CancelledError as error:
                 # If nobody has cancelled the leader, it has awaited something that was cancelled.
                 if (task := asyncio.current_task()) and task.cancelling():

@@ -3,6 +3,7 @@
 The coroutines run on the IO thread, so a stop keeps to its time even if the application's event loop is blocked.
 """
 import asyncio
+import functools
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any
@@ -19,14 +20,28 @@ DRAIN_SHARE = 0.8
 Part = Callable[["Run"], Coroutine[Any, Any, None]]
 
 
+def subject(kind: str, name: str) -> str:
+    return f"the {kind} {name!r}"
+
+
+def _on_registered(unregistered: set[str], kind: str, name: str) -> None:
+    if subject(kind, name) in unregistered:
+        unregistered.remove(subject(kind, name))
+        if not unregistered:
+            log.info("Conclave: the service is ready")
+
+
 class Run:
     def __init__(self, connect: Callable[[], _threads.Client | _aio.Client], declarer: _aio.Client,
-                 call: Callable[[Callable[[], Any]], Awaitable[object]], grace: float, keep: float, owns_process: bool) -> None:
+                 call: Callable[[Callable[[], Any]], Awaitable[object]], grace: float, keep: float, owns_process: bool,
+                 registrations: set[str]) -> None:
         # Leaders have a client of their own, so that they resign at once while the workers still drain.
         self.workers, self.leaders = connect(), connect()
         self.declarer = declarer
         for client in (self.workers, self.leaders, declarer):
             client._engine = client._engine.pinned()
+        # The subjects whose worker or candidate the cluster has yet to accept. Each asks only after its declarations.
+        self.unregistered = set(registrations)
         # Makes a long call of `workers` or `leaders`, on a new thread or on the application's event loop.
         self.call = call
         self.error: BaseException | None = None
@@ -54,8 +69,13 @@ class Run:
 
     async def supervise(self, parts: Mapping[str, Part], working: dict[object, str]) -> None:
         try:
+            for client in (self.workers, self.leaders, self.declarer):
+                # A method of the run would keep its clients from being garbage collected.
+                client._engine.get().on_registered = functools.partial(_on_registered, self.unregistered)
+            log.info("Conclave: the service starts, with %s", ", ".join(parts))
             running = {spawn(self._run_part(what, part)): what for what, part in parts.items()}
             await self._stop_requested.wait()
+            log.info("Conclave: the service drains, for up to %g s", self._grace)
             await self._stop(running, working)
         finally:
             self.ended.set()

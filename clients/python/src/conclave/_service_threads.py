@@ -1,15 +1,17 @@
 """The service for threads."""
 import inspect
+import time
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from typing import Any, Self, Unpack
 
+from ._engine import EngineHandle
 from ._exit import at_exit, not_at_exit
 from ._forks import exit_child
 from ._handles import check_finished
 from ._options import Arguments, Endpoints
 from ._runtime import run_in_thread
-from ._service import GRACE, BaseService, Function, judge_leader
+from ._service import GRACE, TEST_START_TIMEOUT, BaseService, Function, judge_leader
 from ._threads import SIGNAL_CHECK_INTERVAL, Client, Held
 
 
@@ -53,6 +55,15 @@ class Service(BaseService):
         """Starts in the background, without waiting for the cluster. It leaves the signals alone, and stops at exit at the latest."""
         self._start(self._new_run(owns_process=False))
         at_exit(self.stop)
+        # Only a test redirects clients, and its next line may use a queue, pool or schedule.
+        if EngineHandle.redirect:
+            with suppress(Exception):
+                self.wait_until_ready(TEST_START_TIMEOUT)
+
+    def wait_until_ready(self, timeout: float | None = None) -> None:
+        """Returns once `is_ready`. Raises NotApplied after `timeout` seconds, and the `error` or Rejected if the service has ended."""
+        for pause in self._pauses_until_ready(timeout):
+            time.sleep(pause)
 
     def stop(self) -> None:
         """Resigns, hands over the items and lets the tasks finish. Returns within the grace, and the service can then start again."""
@@ -73,7 +84,8 @@ class Service(BaseService):
 
         def lead(term: Held) -> None:
             try:
-                call(term)
+                with self._leading(term):
+                    call(term)
             except BaseException as error:
                 if term._grant.is_inherited:
                     exit_child(error)

@@ -85,6 +85,19 @@ class Session:
             raise self.error_of(ended)
         return ended.answer
 
+    async def open(self) -> int:
+        """Returns the session's id once the cluster knows it. An operation needs no such call."""
+        self._advance_soon()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._cluster.options.timeout):
+                await self.wait_until(lambda: self.may_work() or self.core.has_ended)
+        if self.core.has_ended:
+            kind = NotApplied if self.core.end_reason in _reasons.ORDINARY_END else Rejected
+            raise kind(self.core.end_reason, self.core.end_message)
+        if not self.may_work():
+            raise NotApplied(self._failover.reason(), self._failover.trouble())
+        return self.core.id
+
     def add_grant(self, claim: Operation, grant: Grant) -> None:
         self.grants[claim] = grant
         if claim in self._release_requests:

@@ -7,6 +7,7 @@ import abc
 import asyncio
 import contextlib
 import functools
+import math
 import os
 import re
 import secrets
@@ -27,7 +28,7 @@ from ._outcomes import INTERRUPTED, Outcome, outcome_of
 from ._periods import PeriodicEnqueuer
 from ._prefetch import Prefetcher
 from ._replies import Reply
-from ._runtime import NoThread, io_loop, spawn
+from ._runtime import NoThread, Patience, io_loop, now, recoverables, spawn
 from ._session import Session
 from ._starvation import StarvationWatch
 from ._wire import Message, Value, bytes_field, checked_count, checked_milliseconds, checked_name, encode, int_field
@@ -69,6 +70,10 @@ class Job:
     def key(self) -> str:
         return f"{self.id.source}/{self.id.name}"
 
+    @property
+    def attempt(self) -> int:
+        return int_field(self.item, "attempts") + 1
+
     def call_off(self, reason: str, message: str, is_lost: bool = False) -> None:
         self.is_called_off = True
         if self.grant is None:
@@ -95,7 +100,6 @@ class Worker(abc.ABC):
         self._registrar: asyncio.Task[None] | None = None
         self._is_draining = False
         self._keep_ms = 0
-        self._run_max: float | None = None
 
     @abc.abstractmethod
     async def _register(self, session: Session) -> None:
@@ -185,8 +189,10 @@ class Worker(abc.ABC):
     async def _run_job(self, job: Job, previous_run: asyncio.Task[None] | None, assignments: Assignments) -> None:
         def on_reported(result: asyncio.Future[Ended]) -> None:
             # After any other outcome the event stream reports a loss, or the session has ended.
-            if result.result().outcome == "done":
-                assignments.on_returned(job.id, int_field(result.result().answer, "revision"))
+            if (ended := result.result()).outcome == "done":
+                assignments.on_returned(job.id, int_field(ended.answer, "revision"))
+                if ended.operation.kind == "failed" and not ended.answer.get("again"):
+                    log.error("Conclave: the task %r is dead after attempt %d", job.key, job.attempt)
 
         try:
             # An item that was lost can come back with a new token while its old function is still stopping.
@@ -227,40 +233,24 @@ class Worker(abc.ABC):
         try:
             outcome = await self._outcome_of(job, grant, started.on_this_loop())
         finally:
-            started.cancel()
+            # A function that never began is left to end by itself, which shows that others can begin again.
+            if not grant.prevent_begin():
+                started.cancel()
         del session.grants[job]
         grant.lose("RELEASED", "its function has ended")
         return self._give_back(job) if outcome.was_interrupted else self._report_of(job, outcome)
 
     async def _outcome_of(self, job: Job, grant: Grant, result: asyncio.Future[Outcome]) -> Outcome:
-        if self._run_max is None:
-            # This is cheaper than asyncio.wait(). The function's own error is handled below.
-            try:
-                await result
-            except BaseException:
-                if not result.done():
-                    raise
-        else:
-            await asyncio.wait([result], timeout=self._run_max)
-        if result.done():
-            error = result.exception()
-            if isinstance(error, NoThread):
-                # No attempt is counted, so the work would come back at once and spin without the pause.
-                await self._start_retries.pause(NotApplied("NO_THREAD", f"{error}, so the work is given back"))
-                return INTERRUPTED
-            self._start_retries.on_success()
-            # Any other error means that the function could not be judged.
-            return result.result() if error is None else outcome_of(job.key, grant, error)
-        grant.stop("TIMED_OUT", "it has run longer than run_max")
-        if not grant.has_begun:
-            result.cancel()
-            await self._start_retries.pause(NotApplied("NOT_BEGUN", "a function has not begun within run_max, so its task is given back"))
+        if not result.done():
+            await asyncio.wait([result])
+        error = result.exception()
+        if isinstance(error, NoThread):
+            # No attempt is counted, so the work would come back at once and spin without the pause.
+            await self._start_retries.pause(NotApplied("NO_THREAD", f"{error}, so the work is given back"))
             return INTERRUPTED
-        log.error("Conclave: the work on %r has failed: it ran longer than run_max", job.key)
-        await asyncio.wait([result], timeout=RUN_MAX_GRACE)
-        if result.cancel():
-            log.warning("Conclave: the function for %r does not stop, and is left running", job.key)
-        return Outcome(failure=report_of(TimeoutError("it ran longer than run_max")))
+        self._start_retries.on_success()
+        # Any other error means that the function could not be judged.
+        return result.result() if error is None else outcome_of(job.key, grant, error)
 
     async def _value_of(self, job: Job, item: Message) -> bytes | None:
         if not item.get("large"):
@@ -296,6 +286,7 @@ class PoolWorker(Worker):
         if ended.outcome != "done":
             raise session.error_of(ended)
         self._has_served = True
+        self._engine.on_registered("pool", pool)
         self._retries.on_success()
         await session.wait_until(lambda: claim.stage is not Stage.HELD)
         log.warning("Conclave: the pool %r has lost its worker %r, which serves again once the name is free", pool, self._name)
@@ -359,19 +350,52 @@ class QueueWorker(Worker):
         if run_max is not None and not checked_milliseconds("run_max", run_max, _limits.TASK_DELAY_MAX):
             raise Rejected("INVALID_OPTIONS", "run_max must be above zero, or None for no limit")
         self._run_max = run_max
+        # A blocked event loop may keep a task from beginning for as long as a dead worker could.
+        self._patience = Patience(min(engine.options.ttl, run_max or math.inf))
+        # The outcome of a task that did not begin in that time. The worker takes no tasks until it is there.
+        self._overdue: asyncio.Future[Outcome] | None = None
         self._prefetcher = Prefetcher(engine, self._consume)
         # The order of several queues, or of a single function's tasks, would suffer.
         self._prefetches = len(names) == 1 and at_once > 1
         self._has_warned_of_postpone = False
 
     async def _register(self, session: Session) -> None:
+        def is_over() -> bool:
+            return session.core.has_ended or self._overdue is not None
+
+        recoverables.add(self._patience)
         ended = await session.start(session.operations.submit("consume", self._consume))
         if ended.outcome != "done":
             raise session.error_of(ended)
+        self._engine.on_registered("queue", self._consume["queues"][0])
         self._retries.on_success()
         if self._prefetches:
-            await self._prefetcher.run(session)
-        await session.wait_until(lambda: session.core.has_ended)
+            await self._prefetcher.run(session, is_over)
+        await session.wait_until(is_over)
+        if self._overdue:
+            await session.start(session.operations.submit("consume", {**self._consume, "capacity": 0}))
+            await asyncio.wait([self._overdue])
+            self._overdue = None
+
+    async def _outcome_of(self, job: Job, grant: Grant, result: asyncio.Future[Outcome]) -> Outcome:
+        started_at = now()
+        await self._patience.wait_for(result)
+        if not result.done() and grant.prevent_begin():
+            self._overdue = result
+            (self._session or job.session).wake()
+            await self._start_retries.pause(NotApplied("NOT_BEGUN", "a task has not begun in time, as when the event loop is blocked. "
+                                                                    "It is given back, and no more are taken until they can begin"))
+            return INTERRUPTED
+        if not result.done():
+            await asyncio.wait([result], timeout=self._run_max and started_at + self._run_max - now())
+        if result.done():
+            return await super()._outcome_of(job, grant, result)
+        grant.stop("TIMED_OUT", "it has run longer than run_max")
+        log.error("Conclave: the work on %r has failed in attempt %d: it ran longer than run_max", job.key, job.attempt)
+        await asyncio.wait([result], timeout=RUN_MAX_GRACE)
+        if result.cancel():
+            log.warning("Conclave: the function for %r does not stop, and is left running", job.key)
+        return Outcome(failure=report_of(TimeoutError("it ran longer than run_max")))
 
     async def _take_slot(self, job: Job) -> bool:
         return await self._prefetcher.take_slot(self._slots, job.session)
@@ -382,7 +406,7 @@ class QueueWorker(Worker):
 
     def _grant_of(self, job: Job) -> Grant:
         grant = super()._grant_of(job)
-        grant.task_key = job.key
+        grant.task_key, grant.attempt = job.key, job.attempt
         return grant
 
     def _report_of(self, job: Job, outcome: Outcome) -> tuple[str, Message]:
