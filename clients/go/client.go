@@ -35,6 +35,8 @@ type Client struct {
 	cluster *transport.Cluster
 	caller  caller
 	log     *logbuffer.Buffer
+	// A service learns here that the cluster has accepted a worker or candidate, as in ("queue", "emails"). It must not block.
+	onRegistered func(kind, name string)
 
 	closing       context.Context // ends when Close begins
 	startClosing  context.CancelFunc
@@ -66,7 +68,7 @@ func Connect(config Config) (*Client, error) {
 	log := logbuffer.New(options.Logger.Handler())
 	options.Logger = log.Logger()
 	c := &Client{cluster: transport.NewCluster(options), log: log, closed: make(chan struct{}), lines: map[string]*line{},
-		slots: map[int]*slot{0: {}}}
+		slots: map[int]*slot{0: {}}, onRegistered: func(string, string) {}}
 	c.Store = Store{client: c}
 	c.caller = caller{cluster: c.cluster, failover: c.cluster.NewFailover(), slots: make(chan struct{}, concurrentCallsMax)}
 	c.closing, c.startClosing = context.WithCancel(context.Background())

@@ -76,6 +76,7 @@ func (c *Client) campaign(ctx, parent context.Context, name string, options Elec
 	}
 	claim := core.Claim{Kind: "campaign", Name: core.Name{Name: name}, Deadline: clock.Never,
 		Body: &wire.Campaign{Name: name, Value: bytes.Clone(options.Value), Priority: options.Priority}}
+	claim.OnAccepted = func() { c.onRegistered("election", name) }
 	retries := c.retriesOf("campaign", name)
 	for {
 		term, err := c.win(ctx, contest{Claim: claim, ridesOut: options.RideOut, parent: parent})

@@ -12,6 +12,8 @@ import (
 	"conclave.example/conclave/internal/wire"
 )
 
+const defaultCapacity = 100
+
 // ServeOptions describes a worker of a pool.
 type ServeOptions struct {
 	Name     string // The default is the host, the process id and random letters.
@@ -37,7 +39,7 @@ type Item struct {
 // Serve goes on through outages, and returns when all its functions have: with the error of ctx, with a refusal such as
 // NO_POOL, or with nil after [Client.Drain] or [Client.Close].
 func (c *Client) Serve(ctx context.Context, pool string, function func(context.Context, *Item) error, options ServeOptions) error {
-	name, capacity, weight := cmp.Or(options.Name, nameOfThisProcess()), cmp.Or(options.Capacity, 100), cmp.Or(options.Weight, 1)
+	name, capacity, weight := cmp.Or(options.Name, nameOfThisProcess()), cmp.Or(options.Capacity, defaultCapacity), cmp.Or(options.Weight, 1)
 	if err := firstError(checkNames(pool, name), checkRange("Capacity", capacity, 1, limits.ItemsPerWorkerMax),
 		checkRange("Weight", weight, 1, limits.WeightMax)); err != nil {
 		return err
@@ -75,6 +77,7 @@ func (p *poolRole) register(ctx context.Context, s *session) error {
 		return s.errorOf(ended)
 	}
 	p.hasServed = true
+	s.client.onRegistered("pool", p.pool)
 	p.worker.retries.onSuccess()
 	if s.waitUntil(ctx, func() bool { return claim.Stage != core.Held }) {
 		p.worker.retries.logger.Warn("Conclave: the pool has lost this worker, which serves again once the name is free", "worker", p.name)

@@ -118,6 +118,7 @@ func (q *queueRole) register(ctx context.Context, s *session) error {
 	if err := s.errorOf(ended); err != nil {
 		return err
 	}
+	s.client.onRegistered("queue", q.queues[0])
 	q.worker.retries.onSuccess()
 	living, cancel := context.WithCancel(ctx)
 	s.cluster.Go(func() {
@@ -138,7 +139,7 @@ func (q *queueRole) unregister(s *shift) {
 
 func (q *queueRole) prepare(j *job, value []byte) func() error {
 	j.grant.taskKey = j.Key()
-	task := &Task{Grant: j.grant, Queue: j.Source, Key: j.grant.taskKey, Value: value, Attempt: int(j.item.Attempts) + 1}
+	task := &Task{Grant: j.grant, Queue: j.Source, Key: j.grant.taskKey, Value: value, Attempt: j.attempt()}
 	return func() error { return q.function(task.Context(), task) }
 }
 
@@ -147,6 +148,10 @@ func (q *queueRole) onListed(*job, wire.OwnedItem) {}
 
 func (q *queueRole) report(j *job, result outcome) (string, any) {
 	if result.wasInterrupted {
+		if j.grant != nil && result.failure == nil {
+			q.worker.retries.logger.Warn("Conclave: a function returned after its context had ended, so its task is given back and may run again",
+				"key", j.Key())
+		}
 		return j.giveBack()
 	}
 	if result.failure == nil {
@@ -156,7 +161,7 @@ func (q *queueRole) report(j *job, result outcome) (string, any) {
 	if verdict := verdictOf(result.failure); verdict != nil && verdict.postpones {
 		return "postpone", &wire.Postpone{Queue: j.Source, Task: j.Name, Token: wire.Int(j.Token), DelayMs: *verdict.retryAfterMs}
 	}
-	q.worker.retries.logger.Error("Conclave: a task has failed", "key", j.Key(), "error", result.failure)
+	q.worker.retries.logger.Error("Conclave: a task has failed", "key", j.Key(), "attempt", j.attempt(), "error", result.failure)
 	body := &wire.Failed{Queue: j.Source, Task: j.Name, Token: wire.Int(j.Token), Error: shorten(result.failure.Error())}
 	if verdict := verdictOf(result.failure); verdict != nil {
 		body.RetryAfterMs, body.DoNotRetry = verdict.retryAfterMs, verdict.retryAfterMs == nil

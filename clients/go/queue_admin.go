@@ -85,6 +85,14 @@ func (c *Client) UpdateQueue(ctx context.Context, queue string, settings QueueSe
 }
 
 func (c *Client) sendSettings(ctx context.Context, method, queue string, s QueueSettings) (answer queueAnswer, err error) {
+	fields, err := s.fields()
+	if err == nil {
+		err = c.ask(ctx, method, idempotent, wire.Fields{"name": queue, "settings": fields}, &answer)
+	}
+	return answer, err
+}
+
+func (s QueueSettings) fields() (wire.Fields, error) {
 	fields := wire.Fields{}
 	setCount := func(field, option string, value *int, least, most int) error {
 		if value == nil {
@@ -95,22 +103,18 @@ func (c *Client) sendSettings(ctx context.Context, method, queue string, s Queue
 	}
 	if rate := s.StartsPerSecond; rate != nil {
 		if fields["starts_per_second"] = *rate; *rate != 0 && !(0.01 <= *rate && *rate <= 1e6) {
-			return answer, invalid("StartsPerSecond must be from 0.01 to 1,000,000, or 0 for no limit, not %v", *rate)
+			return nil, invalid("StartsPerSecond must be from 0.01 to 1,000,000, or 0 for no limit, not %v", *rate)
 		}
 	}
 	if s.Paused != nil {
 		fields["paused"] = *s.Paused
 	}
-	if err := firstError(setCount("attempts", "Attempts", s.Attempts, 1, limits.TaskAttemptsMax),
+	return fields, firstError(setCount("attempts", "Attempts", s.Attempts, 1, limits.TaskAttemptsMax),
 		setCount("running_max", "RunningMax", s.RunningMax, 0, math.MaxInt32),
 		setCount("running_per_key_max", "RunningPerKeyMax", s.RunningPerKeyMax, 0, math.MaxInt32),
 		setDuration(fields, "backoff_ms", "Backoff", s.Backoff, limits.TaskDelayMax),
 		setDuration(fields, "backoff_max_ms", "BackoffMax", s.BackoffMax, limits.TaskDelayMax),
-		setDuration(fields, "unique_for_ms", "UniqueFor", s.UniqueFor, limits.TaskDelayMax)); err != nil {
-		return answer, err
-	}
-	err = c.ask(ctx, method, idempotent, wire.Fields{"name": queue, "settings": fields}, &answer)
-	return answer, err
+		setDuration(fields, "unique_for_ms", "UniqueFor", s.UniqueFor, limits.TaskDelayMax))
 }
 
 // DescribeQueue counts the queue's tasks and workers.

@@ -3,6 +3,7 @@ package conclave
 import (
 	"cmp"
 	"context"
+	"maps"
 	"os"
 	ossignal "os/signal"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"conclave.example/conclave/internal/limits"
+	"conclave.example/conclave/internal/transport"
 )
 
 // Kubernetes kills a process 30 seconds after SIGTERM.
@@ -17,6 +19,9 @@ const defaultGrace = 25 * time.Second
 
 // Signals within this time count as one. A signal to a process group comes twice if a wrapper such as `timeout` passes it on.
 const echoTime = time.Second
+
+// A wait for readiness polls, so that it can begin before the start.
+const readyInterval = 10 * time.Millisecond
 
 // A Service runs functions for queues, pools, elections and cron lines, through outages and deploys. The zero value is
 // ready for use. Register the functions, and then call [Service.Run], or [Service.Start] and [Service.Stop].
@@ -35,9 +40,17 @@ type Service struct {
 	Around func(ctx context.Context, job Job, next func(context.Context) error) error
 
 	mu           sync.Mutex
-	declarations map[string]step // by subject, such as `the queue "emails"`
-	functions    map[string]step
+	declarations map[string]part // by subject, such as `the queue "emails"`
+	functions    map[string]part
 	latest       *serviceRun
+}
+
+// A part is a declaration or a function of a service.
+type part struct {
+	run    step
+	shards int // of a pool's declaration
+	// The subject of a function's worker or candidate, if that is not its own.
+	registersAs string
 }
 
 // A Job describes one call of a service's function.
@@ -55,58 +68,67 @@ func (s *Service) Work(queue string, function func(context.Context, *Task) error
 	call := wrap(function, func(task *Task) Job {
 		return Job{Grant: task.Grant, Kind: "task", Source: task.Queue, Value: task.Value}
 	})
-	s.register(&s.functions, subject("queue", queue), func(r *serviceRun) error {
+	s.register(&s.functions, subject("queue", queue), part{run: func(r *serviceRun) error {
+		for _, name := range append([]string{queue}, options.Then...) {
+			if err := r.awaitDeclaration(subject("queue", name), func() error { return r.declareBareQueue(name) }); err != nil {
+				return err
+			}
+		}
 		return r.client.Work(r.values, queue, call(r), options)
-	})
+	}})
 }
 
 // Serve registers the function for a pool's items, as in [Client.Serve]. It creates the pool if that is missing at the start.
+// By default, the capacity lets one copy serve all shards of [Service.DeclarePool], up to 4,000.
 func (s *Service) Serve(pool string, function func(context.Context, *Item) error, options ServeOptions) {
 	call := wrap(function, func(item *Item) Job { return Job{Grant: item.Grant, Kind: "item", Source: pool, Value: item.Value} })
-	s.register(&s.functions, subject("pool", pool), func(r *serviceRun) error {
-		if err := r.ensurePool(pool); err != nil {
+	s.register(&s.functions, subject("pool", pool), part{run: func(r *serviceRun) error {
+		if err := r.awaitDeclaration(subject("pool", pool), func() error { return r.declarePool(pool, 0, PoolSettings{}) }); err != nil {
 			return err
 		}
-		return r.client.Serve(r.values, pool, call(r), options)
-	})
+		return r.client.Serve(r.values, pool, call(r), r.withRoomForShards(pool, options))
+	}})
 }
 
 // Lead registers the function for each term of an election. If it fails or panics, the service logs that, resigns, pauses
 // and campaigns again.
 func (s *Service) Lead(election string, function func(context.Context, *Held) error, options ElectOptions) {
 	call := wrap(function, func(term *Held) Job { return Job{Grant: term.Grant, Kind: "term", Source: election} })
-	s.register(&s.functions, subject("election", election), func(r *serviceRun) error { return r.lead(election, call(r), options) })
+	s.register(&s.functions, subject("election", election), part{run: func(r *serviceRun) error { return r.lead(election, call(r), options) }})
 }
 
 // Cron registers the function for a schedule's runs, which are the tasks of a queue with the same name. The leader of the
 // election NAME.declarer declares the line, so an edit takes effect at the latest when the old release is gone.
 func (s *Service) Cron(name, expression string, function func(context.Context, *Task) error, options CronOptions) {
 	s.Work(name, function, options.Worker)
-	s.register(&s.functions, subject("schedule", name), func(r *serviceRun) error { return r.keepSchedule(name, expression, options) })
+	s.register(&s.functions, subject("schedule", name), part{registersAs: subject("election", name+".declarer"),
+		run: func(r *serviceRun) error { return r.keepSchedule(name, expression, options) }})
 }
 
-// DeclareQueue has the service create a queue before it works on it. One with other settings is logged, and used as it is.
+// DeclareQueue has the service create a queue before it works on it. Whoever changed a setting last wins: an edit
+// here takes effect at the latest when the old release is gone, and an operator's change lasts until that value is edited.
 func (s *Service) DeclareQueue(queue string, settings QueueSettings) {
-	s.register(&s.declarations, subject("queue", queue), func(r *serviceRun) error { return r.declareQueue(queue, settings) })
+	s.register(&s.declarations, subject("queue", queue), part{run: func(r *serviceRun) error { return r.declareQueue(queue, settings) }})
 }
 
 // DeclarePool is like [Service.DeclareQueue], with the arguments of [Client.CreatePool].
 func (s *Service) DeclarePool(pool string, shards int, settings PoolSettings) {
-	s.register(&s.declarations, subject("pool", pool), func(r *serviceRun) error { return r.declarePool(pool, shards, settings) })
+	s.register(&s.declarations, subject("pool", pool), part{shards: shards,
+		run: func(r *serviceRun) error { return r.declarePool(pool, shards, settings) }})
 }
 
-func (s *Service) register(steps *map[string]step, subject string, added step) {
+func (s *Service) register(parts *map[string]part, subject string, added part) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.latest.isRunning():
 		panic("conclave: the service is running, so it is too late to register " + subject)
-	case (*steps)[subject] != nil:
+	case (*parts)[subject].run != nil:
 		panic("conclave: " + subject + " is registered twice")
-	case *steps == nil:
-		*steps = map[string]step{}
+	case *parts == nil:
+		*parts = map[string]part{}
 	}
-	(*steps)[subject] = added
+	(*parts)[subject] = added
 }
 
 // wrap returns what makes the function for one run.
@@ -172,14 +194,7 @@ func (s *Service) start(ctx context.Context) (*serviceRun, error) {
 	}
 	r := &serviceRun{client: client, around: s.Around, values: context.WithoutCancel(ctx), ended: make(chan struct{})}
 	r.active, r.requestStop = context.WithCancel(ctx)
-	for subject, function := range s.functions {
-		r.launch(subject, s.declarations[subject], function)
-	}
-	for subject, declaration := range s.declarations {
-		if s.functions[subject] == nil {
-			r.launch(subject, declaration)
-		}
-	}
+	r.launchAll(maps.Clone(s.declarations), s.functions)
 	go r.supervise(cmp.Or(s.Grace, defaultGrace), s.Keep)
 	s.latest = r
 	return r, nil
@@ -209,6 +224,35 @@ func (s *Service) Health() error {
 		return firstError(r.err(), stopped)
 	}
 	return nil
+}
+
+// Ready is nil once all parts are declared and registered, until the service stops or fails. It needs no term, item or
+// task, and an outage does not take it back.
+func (s *Service) Ready() error {
+	if err := s.Health(); err != nil {
+		return err
+	}
+	if awaited := s.latestRun().readiness.missing(); awaited != "" {
+		return newError(ErrNotApplied, "NOT_YET", "the service is not ready, and waits for %s", awaited)
+	}
+	return nil
+}
+
+// WaitReady waits until [Service.Ready] is nil, also for a first start on another goroutine. It fails if ctx or the
+// service ends first.
+func (s *Service) WaitReady(ctx context.Context) error {
+	for {
+		if r := s.latestRun(); r != nil && r.active.Err() != nil {
+			return s.Ready()
+		}
+		err := s.Ready()
+		if err == nil {
+			return nil
+		}
+		if !transport.Sleep(ctx, readyInterval) {
+			return interruption(ctx, ErrNotApplied).during(err.Error())
+		}
+	}
 }
 
 func (s *Service) latestRun() *serviceRun {

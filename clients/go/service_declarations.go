@@ -6,8 +6,12 @@ import (
 
 	"conclave.example/conclave/internal/limits"
 	"conclave.example/conclave/internal/reasons"
+	"conclave.example/conclave/internal/transport"
 	"conclave.example/conclave/internal/wire"
 )
+
+// A copy of the previous release may start after this one, so a declaration is repeated at this interval.
+const repeatInterval = 5 * time.Second
 
 // CronOptions describes a cron line; see [ScheduleSettings] and [ScheduleOptions]. An existing schedule keeps its pause,
 // and each setting that is nil or an empty string here. [Ptr] fills a field.
@@ -44,14 +48,87 @@ func (r *serviceRun) tolerate(name string, err error) error {
 	return nil
 }
 
-func (r *serviceRun) declareQueue(queue string, settings QueueSettings) error {
-	return r.tolerate(queue, r.declare(r.active, queue, func() error {
-		_, err := r.client.CreateQueue(r.active, queue, settings)
+// declareSettings has the servers apply what the code has changed. It reports false if they are too old for that, or the
+// pool is being deleted.
+func (r *serviceRun) declareSettings(kind, name string, settings wire.Fields) (isDeclared bool, err error) {
+	request, namesAny := settings, len(settings) > 0
+	if kind == "queue" {
+		request = wire.Fields{"settings": settings}
+	}
+	request["name"] = name
+	err = r.declare(r.active, name, func() error {
+		err := r.sendDeclaration(kind, request, false)
+		if isDeclared = err == nil; Reason(err) == "NOT_YET" || Reason(err) == "POOL_DIFFERS" {
+			return nil
+		}
 		return err
-	}))
+	})
+	if err == nil && namesAny {
+		r.launch(subject(kind, name), func(*serviceRun) error {
+			for transport.Sleep(r.active, repeatInterval) {
+				_ = r.sendDeclaration(kind, request, true) // The next one makes up for a failure.
+			}
+			return nil
+		})
+	}
+	return isDeclared, err
+}
+
+func (r *serviceRun) sendDeclaration(kind string, request wire.Fields, again bool) error {
+	c := r.client
+	if err := c.begin(); err != nil {
+		return err
+	}
+	defer c.activities.Done()
+	session, err := c.session(0).open(r.active)
+	if err != nil {
+		return err
+	}
+	request["declarer"] = wire.Fields{"session": session, "again": again}
+	var answer struct {
+		Others string `json:"other_settings"`
+	}
+	// Unlike ask, this does not wait for the feature level, which would delay each start on an older cluster.
+	err = c.caller.call(r.active, "/v1/"+kind+"/declare", idempotent, request, &answer)
+	if err == nil && !again && answer.Others != "" {
+		c.cluster.Logger.Warn("Conclave: the "+kind+" keeps settings that differ from the service's", "name", request["name"], "settings", answer.Others)
+	}
+	return err
+}
+
+func (r *serviceRun) declareQueue(queue string, settings QueueSettings) error {
+	create := func(settings QueueSettings) error {
+		return r.tolerate(queue, r.declare(r.active, queue, func() error {
+			_, err := r.client.CreateQueue(r.active, queue, settings)
+			return err
+		}))
+	}
+	fields, err := settings.fields()
+	if err == nil && fields["paused"] == true {
+		// A declaration never pauses, but a new queue can begin paused.
+		err = create(QueueSettings{Paused: settings.Paused})
+	}
+	if err := firstError(err, checkNames(queue)); err != nil {
+		return err
+	}
+	if isDeclared, err := r.declareSettings("queue", queue, fields); isDeclared || err != nil {
+		return err
+	}
+	return create(settings)
 }
 
 func (r *serviceRun) declarePool(pool string, shards int, settings PoolSettings) error {
+	fields, err := settings.fields()
+	if err := firstError(err, checkNames(pool)); err != nil {
+		return err
+	}
+	isDeclared, err := r.declareSettings("pool", pool, fields)
+	if err != nil {
+		return err
+	}
+	if isDeclared {
+		settings = PoolSettings{} // Only the shards are left to create.
+	}
 	return r.tolerate(pool, r.declare(r.active, pool, func() error {
 		_, objection := r.client.CreatePool(r.active, pool, shards, settings)
 		if Reason(objection) != "POOL_DIFFERS" {
@@ -66,13 +143,13 @@ func (r *serviceRun) declarePool(pool string, shards int, settings PoolSettings)
 	}))
 }
 
-func (r *serviceRun) ensurePool(pool string) error {
-	return r.declare(r.active, pool, func() error {
-		if _, err := r.client.CreatePool(r.active, pool, 0, PoolSettings{}); Reason(err) != "POOL_DIFFERS" {
-			return err
-		}
-		return nil
-	})
+// declareBareQueue is for a queue that has only a worker, which creates it on an older cluster.
+func (r *serviceRun) declareBareQueue(queue string) error {
+	if err := checkNames(queue); err != nil {
+		return err
+	}
+	_, err := r.declareSettings("queue", queue, wire.Fields{})
+	return err
 }
 
 func (r *serviceRun) keepSchedule(name, expression string, options CronOptions) error {

@@ -1,15 +1,19 @@
 package conclave
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/limits"
 	"conclave.example/conclave/internal/transport"
 )
 
@@ -17,6 +21,8 @@ const (
 	// A leader that has failed campaigns again after a pause, which doubles while it keeps failing.
 	leaderPauseMin = time.Second
 	leaderPauseMax = 10 * time.Second
+	// A leader's function is reported when it has ended this many terms in a row by returning within leaderPauseMin.
+	shortTermsMax = 3
 	// The process may end right after a stop, so the log gets this long for its last lines.
 	lastLinesTimeout = 200 * time.Millisecond
 )
@@ -39,6 +45,10 @@ type serviceRun struct {
 	steps       sync.WaitGroup
 	running     sync.Map // the source of each *Job whose function has not returned
 	failure     atomic.Pointer[error]
+	readiness   readiness
+
+	declarations map[string]part
+	declared     map[string]func() error // Each makes its declaration once, and has all callers wait for that.
 }
 
 func (r *serviceRun) isRunning() bool {
@@ -66,20 +76,64 @@ func (r *serviceRun) fail(err error) {
 	r.requestStop()
 }
 
-// launch takes those steps that are not nil, one after another.
-func (r *serviceRun) launch(subject string, steps ...step) {
+func (r *serviceRun) launchAll(declarations, functions map[string]part) {
+	logger := r.client.cluster.Logger
+	logger.Info("Conclave: the service starts", "parts", strings.Join(slices.Sorted(maps.Keys(functions)), ", "))
+	r.declarations, r.declared = declarations, map[string]func() error{}
+	r.readiness = readiness{logger: logger, awaited: map[string]bool{}}
+	r.client.onRegistered = func(kind, name string) { r.readiness.onAccepted(subject(kind, name)) }
+	for subject, function := range functions {
+		r.readiness.awaited[cmp.Or(function.registersAs, subject)] = true
+	}
+	for subject, declaration := range declarations {
+		what := "the declaration of " + subject
+		r.readiness.awaited[what] = true
+		r.declared[subject] = sync.OnceValue(func() error {
+			err := declaration.run(r)
+			if err == nil {
+				r.readiness.onAccepted(what)
+			}
+			return err
+		})
+	}
+	// The steps use the maps above, so none begins before those are complete.
+	for subject, declare := range r.declared {
+		if functions[subject].run == nil {
+			r.launch(subject, func(*serviceRun) error { return declare() })
+		}
+	}
+	for subject, function := range functions {
+		r.launch(subject, function.run)
+	}
+}
+
+func (r *serviceRun) launch(subject string, step step) {
 	r.steps.Add(1)
 	go func() {
 		defer r.steps.Done()
-		for _, step := range steps {
-			if step == nil || r.active.Err() != nil {
-				continue
-			}
-			if err := step(r); err != nil && r.active.Err() == nil {
-				r.fail(fmt.Errorf("cannot go on with %s: %w", subject, err))
-			}
+		if err := step(r); err != nil && r.active.Err() == nil {
+			r.fail(fmt.Errorf("cannot go on with %s: %w", subject, err))
 		}
 	}()
+}
+
+// awaitDeclaration keeps a worker from running anything under the settings of the previous release.
+func (r *serviceRun) awaitDeclaration(subject string, ifNone func() error) error {
+	if declare := r.declared[subject]; declare != nil {
+		return declare()
+	}
+	return ifNone()
+}
+
+func (r *serviceRun) withRoomForShards(pool string, options ServeOptions) ServeOptions {
+	shards := r.declarations[subject("pool", pool)].shards
+	room := cmp.Or(options.Capacity, min(max(shards, defaultCapacity), limits.ItemsPerWorkerMax))
+	if 0 < room && room < shards {
+		r.client.cluster.Logger.Warn("Conclave: the pool's shards need several copies", "name", pool, "shards", shards, "capacity", room,
+			"copies", (shards+room-1)/room)
+	}
+	options.Capacity = room
+	return options
 }
 
 func (r *serviceRun) call(ctx context.Context, job Job, function func(context.Context) error) error {
@@ -93,9 +147,16 @@ func (r *serviceRun) call(ctx context.Context, job Job, function func(context.Co
 
 func (r *serviceRun) lead(election string, function func(context.Context, *Held) error, options ElectOptions) error {
 	var pause time.Duration
+	shortTerms := 0
 	lead := func(ctx context.Context, term *Held) error {
 		begunAt := clock.Now()
 		err := <-contain(func() error { return function(ctx, term) })
+		if err != nil || ctx.Err() != nil || clock.Now()-begunAt >= leaderPauseMin {
+			shortTerms = 0
+		} else if shortTerms++; shortTerms == shortTermsMax {
+			r.client.cluster.Logger.Warn("Conclave: a leader keeps returning at once, which ends its term. "+
+				"To stay the leader, it must run until its context ends", "name", election)
+		}
 		if err == nil || term.explains(err) || r.active.Err() != nil && errors.Is(err, r.active.Err()) {
 			pause = 0
 			return nil
@@ -118,6 +179,7 @@ func (r *serviceRun) supervise(grace, keep time.Duration) {
 	defer close(r.ended)
 	defer r.client.log.Flush(lastLinesTimeout)
 	<-r.active.Done()
+	r.client.cluster.Logger.Info("Conclave: the service drains", "grace", grace)
 	overdue, drained := time.After(grace), make(chan struct{})
 	_ = r.client.DrainForRestart(keep) // The start has checked its range.
 	go func() {

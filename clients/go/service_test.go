@@ -4,7 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,6 +22,14 @@ func newService(t *testing.T) *conclave.Service {
 	service.Config.TTL, service.Config.Timeout = time.Minute, time.Minute
 	t.Cleanup(func() { _ = service.Stop() })
 	return service
+}
+
+// logOf returns a function that counts a text in the service's log.
+func logOf(t *testing.T, service *conclave.Service) func(string) int {
+	file := must(os.Create(filepath.Join(t.TempDir(), "log")))
+	t.Cleanup(func() { file.Close() })
+	service.Config.Logger = slog.New(slog.NewTextHandler(file, nil))
+	return func(text string) int { return strings.Count(string(must(os.ReadFile(file.Name()))), text) }
 }
 
 func idle[T any](ctx context.Context, _ T) error { <-ctx.Done(); return ctx.Err() }
@@ -74,6 +86,7 @@ func TestARefusalEndsTheWholeService(t *testing.T) {
 	service.Work(nameOf(t), idle, conclave.WorkOptions{})
 	fails(t, service.Run(ctx), "IS_A_POOL", conclave.ErrRejected)
 	fails(t, service.Health(), "IS_A_POOL", conclave.ErrRejected)
+	fails(t, service.WaitReady(ctx), "IS_A_POOL", conclave.ErrRejected)
 }
 
 func TestABadCronLineEndsACopyThatIsNotTheDeclarer(t *testing.T) {
@@ -102,6 +115,7 @@ func TestAStopKeepsToItsGraceAndReleasesNothingThatRuns(t *testing.T) {
 	client, service, name := connect(t), newService(t), nameOf(t)
 	begun, mayEnd := make(chan context.Context, 2), make(chan struct{})
 	hang := func(ctx context.Context) error { begun <- ctx; <-mayEnd; return nil }
+	logged := logOf(t, service)
 	service.Grace = 300 * time.Millisecond
 	service.Work(name, func(ctx context.Context, _ *conclave.Task) error { return hang(ctx) }, conclave.WorkOptions{})
 	service.Lead(name+"-e", func(ctx context.Context, _ *conclave.Held) error { return hang(ctx) }, conclave.ElectOptions{})
@@ -118,6 +132,7 @@ func TestAStopKeepsToItsGraceAndReleasesNothingThatRuns(t *testing.T) {
 		return must(client.DescribeQueue(ctx, name)).Waiting == 1 && must(client.Leader(ctx, name+"-e")) == nil
 	})
 	equal(t, collect(client.QueueTasks(ctx, name))[0].Attempts, 0)
+	eventually(t, "that is logged", func() bool { return logged("its task is given back") == 1 })
 }
 
 func TestAServiceRefusesMistakes(t *testing.T) {
@@ -127,4 +142,50 @@ func TestAServiceRefusesMistakes(t *testing.T) {
 	fails(t, service.Run(ctx), "INVALID_OPTIONS", conclave.ErrRejected)
 	defer func() { equal(t, recover(), `conclave: the queue "q" is registered twice`) }()
 	service.Cron("q", "@daily", idle, conclave.CronOptions{})
+}
+
+func TestAServiceIsReadyAsAStandbyAndHasRoomForItsShards(t *testing.T) {
+	client, service, name := connect(t), newService(t), nameOf(t)
+	defer must(client.Campaign(ctx, name+"-e", conclave.ElectOptions{})).Unlock()
+	service.Lead(name+"-e", idle, conclave.ElectOptions{})
+	service.Cron(name, "@yearly", idle, conclave.CronOptions{Worker: conclave.WorkOptions{Then: []string{name + "-low"}}})
+	service.DeclareQueue(name+"-low", conclave.QueueSettings{Attempts: conclave.Ptr(2), Paused: conclave.Ptr(true)})
+	for pool, capacity := range map[string]int{"-all": 0, "-some": 2} {
+		service.DeclarePool(name+pool, 101, conclave.PoolSettings{})
+		service.Serve(name+pool, idle, conclave.ServeOptions{Capacity: capacity})
+	}
+	ready := background(func() error { return service.WaitReady(ctx) })
+	equal(t, service.Start(), nil)
+	equal(t, <-ready, nil)
+	must(client.DescribeSchedule(ctx, name))
+	low := must(client.DescribeQueue(ctx, name+"-low"))
+	equal(t, []any{low.Workers, *low.Settings.Attempts, *low.Settings.Paused}, []any{1, 2, true})
+	for pool, capacity := range map[string]int{"-all": 101, "-some": 2} {
+		equal(t, must(client.DescribePool(ctx, name+pool)).Workers[0].Capacity, capacity)
+	}
+	equal(t, service.Stop(), nil)
+	fails(t, service.Ready(), "CLIENT_CLOSED", conclave.ErrRejected)
+}
+
+func TestAServiceThatCannotConnectIsHealthyButNotReady(t *testing.T) {
+	service := newService(t)
+	service.Config.Endpoints = []string{"https://" + server.Endpoint}
+	service.Work(nameOf(t), idle, conclave.WorkOptions{})
+	equal(t, service.Start(), nil)
+	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer cancel()
+	fails(t, service.WaitReady(short), "TIMED_OUT", conclave.ErrNotApplied)
+	equal(t, service.Health(), nil)
+}
+
+func TestAServiceLogsAttemptsDeathsAndShortTerms(t *testing.T) {
+	client, service, name := connect(t), newService(t), nameOf(t)
+	logged := logOf(t, service)
+	service.DeclareQueue(name, conclave.QueueSettings{Attempts: conclave.Ptr(2), Backoff: conclave.Ptr(time.Millisecond)})
+	service.Work(name, func(context.Context, *conclave.Task) error { return errors.New("bad") }, conclave.WorkOptions{})
+	service.Lead(name+"-e", func(context.Context, *conclave.Held) error { return nil }, conclave.ElectOptions{})
+	must(client.Enqueue(ctx, name, conclave.NewTask{}))
+	equal(t, service.Start(), nil)
+	eventually(t, "all is logged", func() bool { return logged("attempt=2") == 2 && logged("keeps returning at once") > 0 })
+	equal(t, []int{logged("attempt=1"), logged("a task is dead")}, []int{1, 1})
 }

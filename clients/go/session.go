@@ -89,6 +89,26 @@ func (s *session) submit(kind string, body any) (*core.Operation, <-chan core.En
 	return op, s.start(op)
 }
 
+// open returns the session's id once the cluster knows it. An operation needs no such call.
+func (s *session) open(ctx context.Context) (int64, error) {
+	s.mu.Lock()
+	s.advance()
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, s.cluster.Timeout)
+	defer cancel()
+	if !s.waitUntil(ctx, func() bool { return s.mayWork() || s.core.HasEnded() }) {
+		reason, message := s.failover.Trouble()
+		return 0, newError(ErrNotApplied, reason, "%s", message)
+	}
+	s.mu.Lock()
+	id, reason := s.core.ID, s.core.EndReason
+	s.mu.Unlock()
+	if reason != "" {
+		return 0, s.errorOf(core.Ended{Outcome: core.NotApplied, Reason: reason})
+	}
+	return id, nil
+}
+
 // perform returns the answer to an operation. One that is still in doubt when its caller goes is dropped.
 func (s *session) perform(ctx context.Context, kind string, body any) (wire.Answer, error) {
 	if ctx.Err() != nil {

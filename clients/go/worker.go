@@ -203,6 +203,9 @@ func (w *worker) send(j *job, kind string, body any) {
 		switch ended.Outcome {
 		case core.Done:
 			s.assignments.OnReturned(j.Assignment, int64(ended.Answer.Revision))
+			if kind == "failed" && !ended.Answer.Again {
+				w.retries.logger.Error("Conclave: a task is dead", "key", j.Key(), "attempt", j.attempt())
+			}
 		case core.Rejected:
 			if kind, other := w.insteadOf(body, ended); other != nil {
 				s.cluster.Go(func() {
@@ -218,6 +221,8 @@ func (w *worker) send(j *job, kind string, body any) {
 	s.mu.Unlock()
 	receive(context.Background(), answered, s.cluster.Timeout)
 }
+
+func (j *job) attempt() int { return int(j.item.Attempts) + 1 }
 
 func (j *job) giveBack() (string, *wire.GiveBack) {
 	return "give_back", &wire.GiveBack{Pool: j.Source, Item: j.Name, Token: wire.Int(j.Token)}

@@ -50,6 +50,8 @@ type Claim struct {
 	AnswerBy clock.Instant
 	IsTry    bool
 	MayWait  bool // The server may keep the request unanswered until the name is free.
+	// Unless it is nil, this is called when the cluster has granted or queued the claim.
+	OnAccepted func()
 }
 
 type Request struct {
@@ -81,6 +83,7 @@ type Operation struct {
 
 	// The remaining fields belong to claims.
 	isClaim      bool
+	onAccepted   func()
 	name         Name
 	revision     int64
 	early        []wire.SessionResponse // notifications that have overtaken the answer

@@ -81,7 +81,7 @@ func (o *Operations) Claim(claim Claim) *Operation {
 	case isTaken && claim.Name.Member != "":
 		o.fail(op, Rejected, "ALREADY_MEMBER", "this client has already joined under that name")
 	case !o.hasEnded:
-		op.isClaim, op.name, op.MayWait = true, claim.Name, claim.MayWait
+		op.isClaim, op.name, op.MayWait, op.onAccepted = true, claim.Name, claim.MayWait, claim.OnAccepted
 		o.claims[claim.Name] = append(others, op)
 		if op.waitUntil = claim.Deadline; !isTaken {
 			claim.Deadline = max(claim.Deadline, claim.AnswerBy)

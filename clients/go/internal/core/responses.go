@@ -31,6 +31,9 @@ func (o *Operations) OnAnswer(sequence uint64, answer wire.Answer) {
 		return
 	}
 	o.unanswered = without(o.unanswered, op)
+	if op.onAccepted != nil {
+		op.onAccepted()
+	}
 	var state wire.ClaimState
 	switch {
 	case op.name.Member != "":

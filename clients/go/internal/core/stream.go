@@ -41,7 +41,7 @@ func (o *Operations) onStreamedAnswer(op *Operation, response *wire.SessionRespo
 	case response.GivenBack != nil:
 		answer.Revision = response.GivenBack.Revision
 	case response.TaskEnded != nil:
-		answer.Revision = response.TaskEnded.Revision
+		answer.Revision, answer.Again = response.TaskEnded.Revision, response.TaskEnded.Again
 	case response.Enqueued != nil:
 		answer.Results = response.Enqueued.Results
 	}

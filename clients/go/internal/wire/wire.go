@@ -40,6 +40,7 @@ type Answer struct {
 	Token    Int          `json:"token"`
 	Revision Int          `json:"revision"`
 	Held     bool         `json:"held"`
+	Again    bool         `json:"again"`
 	Results  []string     `json:"results"`
 	Kept     *struct{}    `json:"kept"`
 	Place    Place        `json:"place"`

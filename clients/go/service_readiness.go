@@ -1,0 +1,31 @@
+package conclave
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// readiness knows the declarations, workers and candidates of a service that the cluster has yet to accept.
+type readiness struct {
+	logger  *slog.Logger
+	mu      sync.Mutex
+	awaited map[string]bool
+}
+
+func (r *readiness) onAccepted(what string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.awaited[what] && len(r.awaited) == 1 {
+		r.logger.Info("Conclave: the service is ready")
+	}
+	delete(r.awaited, what)
+}
+
+func (r *readiness) missing() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return strings.Join(slices.Sorted(maps.Keys(r.awaited)), ", ")
+}
