@@ -178,6 +178,9 @@ class Claim implements Engine.Activity {
     Session session = engine.session(sessionNumber);
     attempt = session.wholly(() -> {
       Operation operation = session.operations.claim(kind, body, new Operation.ClaimName(name, ""), deadline, waitUntil);
+      if (kind.equals("campaign")) {
+        operation.whenAccepted(() -> engine.onRegistered.accept("election", name));
+      }
       return new Attempt(session, operation, session.start(operation));
     });
     return attempt;

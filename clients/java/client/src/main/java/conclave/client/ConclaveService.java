@@ -1,11 +1,17 @@
 package conclave.client;
 
+import conclave.client.runtime.Clock;
+import conclave.client.runtime.Threads;
 import conclave.client.wire.Limits;
 import java.time.Duration;
+import java.util.HashSet;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * Runs work for queues, pools, elections and cron lines, through outages and deploys. Register the work, and then call {@link #run}, or
@@ -33,10 +39,17 @@ public final class ConclaveService implements AutoCloseable {
     void run() throws Exception;
   }
 
+  /** A wait for readiness polls at this interval of seconds, so that it can begin before the start. */
+  private static final double READY_INTERVAL = 0.01;
+
   private final ClientBuilder clients;
   // These are by subject, such as "the queue 'emails'".
   private final Map<String, ServiceRun.Step> declarations = new LinkedHashMap<>();
   private final Map<String, ServiceRun.Step> functions = new LinkedHashMap<>();
+  /** The subjects of the functions' workers and candidates. */
+  private final Set<String> registrations = new HashSet<>();
+
+  private final Map<String, Integer> shardsByPool = new ConcurrentHashMap<>();
   /** Kubernetes kills a process 30 seconds after SIGTERM. */
   private Duration grace = Duration.ofSeconds(25);
 
@@ -78,8 +91,22 @@ public final class ConclaveService implements AutoCloseable {
 
   /** Registers the work for a queue's tasks, as in {@link ConclaveClient#work(String, QueueOptions, Work)}. */
   public ConclaveService work(String queue, QueueOptions options, Work<? super Task, Exception> work) {
+    return work(List.of(queue), options, work);
+  }
+
+  /** Registers the work for several queues, which share {@code atOnce}. One is served only while those before it have nothing. */
+  public ConclaveService work(List<String> queues, QueueOptions options, Work<? super Task, Exception> work) {
     require(options, work);
-    return register(functions, "queue", queue, run -> run.await(client -> client.work(queue, options, run.wrap(queue, work))));
+    List<String> names = queues.stream().map(Checks::name).toList();
+    if (names.isEmpty()) {
+      throw new IllegalArgumentException("the list of queues is empty");
+    }
+    return registerFunction("queue", names.get(0), run -> {
+      for (String queue : names) {
+        run.awaitDeclaration("queue", queue, same -> same.declarer.declareBareQueue(queue));
+      }
+      run.await(client -> client.work(names, options, run.wrap(String.join(", ", names), work)));
+    });
   }
 
   /** Registers the work for a pool's items, with the default options. */
@@ -87,12 +114,15 @@ public final class ConclaveService implements AutoCloseable {
     return serve(pool, PoolOptions.defaults(), work);
   }
 
-  /** Registers the work for a pool's items, as in {@link ConclaveClient#serve}. It creates the pool if that is missing at the start. */
+  /**
+   * Registers the work for a pool's items, as in {@link ConclaveClient#serve}. It creates the pool if that is missing at the start. Unless
+   * the options have a capacity or an executor, one copy can serve all shards of {@link #declarePool}, up to 4,000.
+   */
   public ConclaveService serve(String pool, PoolOptions options, Work<? super Item, Exception> work) {
     require(options, work);
-    return register(functions, "pool", pool, run -> {
-      run.declarer.ensurePool(pool);
-      run.await(client -> client.serve(pool, options, run.wrap(pool, work)));
+    return registerFunction("pool", pool, run -> {
+      run.awaitDeclaration("pool", pool, same -> same.declarer.declarePool(pool, 0, Pools.Settings.none()));
+      run.serve(pool, shardsByPool.getOrDefault(pool, 0), options, run.wrap(pool, work));
     });
   }
 
@@ -104,7 +134,7 @@ public final class ConclaveService implements AutoCloseable {
   /** Registers the work for each term of an election. If it throws, the service logs that, resigns, pauses and campaigns again. */
   public ConclaveService lead(String election, ElectionOptions options, Work<? super Term, Exception> work) {
     require(options, work);
-    return register(functions, "election", election, run -> run.lead(election, options, run.wrap(election, work)));
+    return registerFunction("election", election, run -> run.lead(election, options, run.wrap(election, work)));
   }
 
   /** Registers the work for a schedule's runs, which are the tasks of a queue with the same name. */
@@ -118,10 +148,14 @@ public final class ConclaveService implements AutoCloseable {
    */
   public ConclaveService cron(String name, ScheduleSettings line, QueueOptions options, Work<? super Task, Exception> work) {
     work(line.queue(), options, work);
-    return register(functions, "schedule", name, run -> run.declarer.keepSchedule(name, line));
+    register(functions, "schedule", name, run -> run.declarer.keepSchedule(name, line));
+    return change(() -> registrations.add(ServiceRun.subject("election", name + ".declarer")));
   }
 
-  /** Has the service create a queue before it works on it. One with other settings is logged, and used as it is. */
+  /**
+   * Has the service create a queue before it works on it. Whoever changed a setting last wins: an edit here takes effect at the latest when
+   * the old release is gone, and an operator's change lasts until that value is edited.
+   */
   public ConclaveService declareQueue(String queue, QueueSettings settings) {
     Objects.requireNonNull(settings);
     return register(declarations, "queue", queue, run -> run.declarer.declareQueue(queue, settings));
@@ -131,7 +165,8 @@ public final class ConclaveService implements AutoCloseable {
   public ConclaveService declarePool(String pool, int shards, Pools.Settings settings) {
     Objects.requireNonNull(settings);
     Checks.count("shards", shards, 0, Limits.SHARDS_MAX);
-    return register(declarations, "pool", pool, run -> run.declarer.declarePool(pool, shards, settings));
+    register(declarations, "pool", pool, run -> run.declarer.declarePool(pool, shards, settings));
+    return change(() -> shardsByPool.put(pool, shards));
   }
 
   private static void require(Object options, Work<?, ?> work) {
@@ -139,8 +174,13 @@ public final class ConclaveService implements AutoCloseable {
     Objects.requireNonNull(work, "work");
   }
 
+  private ConclaveService registerFunction(String kind, String name, ServiceRun.Step step) {
+    register(functions, kind, name, step);
+    return change(() -> registrations.add(ServiceRun.subject(kind, name)));
+  }
+
   private ConclaveService register(Map<String, ServiceRun.Step> steps, String kind, String name, ServiceRun.Step step) {
-    String subject = "the " + kind + " '" + Checks.name(name) + "'";
+    String subject = ServiceRun.subject(kind, Checks.name(name));
     return change(() -> {
       if (steps.putIfAbsent(subject, step) != null) {
         throw new IllegalArgumentException(subject + " is registered twice");
@@ -194,9 +234,7 @@ public final class ConclaveService implements AutoCloseable {
   }
 
   private synchronized void launch(ServiceRun run) {
-    Map<String, ServiceRun.Step> steps = new LinkedHashMap<>(declarations);
-    functions.forEach((subject, step) -> steps.merge(subject, step, ServiceRun.Step::andThen));
-    steps.forEach(run::launch);
+    run.launchAll(declarations, functions, registrations);
   }
 
   /**
@@ -220,6 +258,34 @@ public final class ConclaveService implements AutoCloseable {
   public boolean isHealthy() {
     ServiceRun run = latest;
     return run != null && !run.isStopping();
+  }
+
+  /**
+   * Returns true once all parts are declared and registered, until the service stops or fails. It needs no term, item or task, and an
+   * outage does not take it back.
+   */
+  public boolean isReady() {
+    ServiceRun run = latest;
+    return run != null && run.isReady();
+  }
+
+  /**
+   * Waits until {@link #isReady}, also for a first start on another thread.
+   *
+   * @throws ConclaveException TIMED_OUT after the limit, and the {@link #failure} or CLIENT_CLOSED if the service has ended
+   */
+  public void awaitReady(Duration limit) throws InterruptedException {
+    double deadline = Clock.now() + Clock.seconds(limit);
+    while (!isReady()) {
+      ServiceRun run = latest;
+      if (run != null && run.isStopping()) {
+        throw run.failure().orElseGet(() -> new RejectedException("CLIENT_CLOSED", "the service has stopped"));
+      }
+      if (Clock.now() >= deadline) {
+        throw new NotAppliedException("TIMED_OUT", "the service is not ready after " + Clock.seconds(limit) + " s");
+      }
+      Threads.sleep(READY_INTERVAL);
+    }
   }
 
   /** Returns what has ended the service since its last start, such as a missing permission, or STILL_WORKING after the grace. */

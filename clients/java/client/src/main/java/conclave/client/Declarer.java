@@ -10,16 +10,38 @@ import conclave.client.transport.Effect;
 import conclave.client.wire.Message;
 import conclave.client.wire.Reasons;
 import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.Future;
 
 /** Declares what a service needs, through outages and beside an operator's changes. Closing the client ends each call. */
-record Declarer(Engine engine) {
+record Declarer(Engine engine, Future<?> stopRequested) {
+  /** A copy of the previous release may start after this one, so a declaration is repeated at this interval of seconds. */
+  private static final double REPEAT_INTERVAL = 5;
+
   void declareQueue(String queue, QueueSettings settings) throws InterruptedException {
+    if (settings.paused().orElse(false)) {
+      // A declaration never pauses, but a new queue can begin paused.
+      createQueue(queue, QueueSettings.none().paused(true));
+    }
+    if (!declareSettings("queue", queue, settings.fields)) {
+      createQueue(queue, settings);
+    }
+  }
+
+  /** This is for a queue that has only a worker, which creates it on an older cluster. */
+  void declareBareQueue(String queue) throws InterruptedException {
+    declareSettings("queue", queue, new Message());
+  }
+
+  private void createQueue(String queue, QueueSettings settings) throws InterruptedException {
     declare(queue, "QUEUE_DIFFERS", () -> new Queues(engine).create(queue, settings)).ifPresent(objection -> tolerate(queue, objection));
   }
 
   void declarePool(String pool, int shards, Pools.Settings settings) throws InterruptedException {
     Pools pools = new Pools(engine);
-    Optional<ConclaveException> objection = declare(pool, "POOL_DIFFERS", () -> pools.create(pool, shards, settings));
+    // After a declaration, only the shards are left to create.
+    Pools.Settings left = declareSettings("pool", pool, settings.fields) ? Pools.Settings.none() : settings;
+    Optional<ConclaveException> objection = declare(pool, "POOL_DIFFERS", () -> pools.create(pool, shards, left));
     if (objection.isPresent()) {
       // A tuned pool still gets its shards. Older servers compare all settings, so this names those that it has.
       tolerate(pool, declare(pool, "POOL_DIFFERS", () -> {
@@ -29,8 +51,35 @@ record Declarer(Engine engine) {
     }
   }
 
-  void ensurePool(String pool) throws InterruptedException {
-    declare(pool, "POOL_DIFFERS", () -> new Pools(engine).create(pool));
+  /** Has the servers apply what the code has changed. Returns false if they are too old for that, or the pool is being deleted. */
+  private boolean declareSettings(String kind, String name, Message settings) throws InterruptedException {
+    Message request = Message.of("name", name).with(kind.equals("queue") ? Message.of("settings", settings) : settings);
+    boolean isDeclared = declare(name, Set.of("NOT_YET", "POOL_DIFFERS"), () -> {
+      String others = sendDeclaration(kind, request, false).text("other_settings", "");
+      if (!others.isEmpty()) {
+        LOG.log(WARNING, "Conclave: " + ServiceRun.subject(kind, name) + " keeps settings that differ from the service's: " + others);
+      }
+    }).isEmpty();
+    if (!settings.fields().isEmpty()) {
+      engine.threads.start(() -> Threads.outlastFullHeap(() -> repeat(kind, request)));
+    }
+    return isDeclared;
+  }
+
+  private void repeat(String kind, Message request) {
+    while (!Threads.awaitUninterruptibly(stopRequested, Clock.now() + REPEAT_INTERVAL)) {
+      try {
+        sendDeclaration(kind, request, true);
+      } catch (ConclaveException harmless) {
+        // The next one makes up for it.
+      }
+    }
+  }
+
+  /** Unlike other calls, this does not wait for the feature level, which would delay each start on an older cluster. */
+  private Message sendDeclaration(String kind, Message request, boolean again) {
+    Message declarer = Message.of("session", engine.monitor.get(() -> engine.session(0)).open(), "again", again);
+    return engine.call("/v1/" + kind + "/declare", request.with(Message.of("declarer", declarer)), Effect.IDEMPOTENT_WRITE);
   }
 
   void keepSchedule(String name, ScheduleSettings line) throws InterruptedException {
@@ -57,17 +106,22 @@ record Declarer(Engine engine) {
     withinTerm.awaitUninterruptibly();
   }
 
-  /** Tries until the cluster answers. Returns its refusal if that has the expected reason, and throws any other. */
   private Optional<ConclaveException> declare(String name, String expected, Runnable attempt) throws InterruptedException {
+    return declare(name, Set.of(expected), attempt);
+  }
+
+  /** Tries until the cluster answers. Returns its refusal if that has an expected reason, and throws any other. */
+  private Optional<ConclaveException> declare(String name, Set<String> expected, Runnable attempt) throws InterruptedException {
     Retries retries = new Retries("declare '" + name + "'");
     while (true) {
       try {
         attempt.run();
         return Optional.empty();
       } catch (RejectedException | NotAppliedException | UnknownOutcomeException error) {
-        if (error.reason().equals(expected)) {
+        if (expected.contains(error.reason())) {
           return Optional.of(error);
         }
+        engine.checkOpen();
         // A single call is rejected for a full quota, but that passes.
         if (Reasons.TRANSIENT.contains(error.reason())) {
           retries.report(error);

@@ -50,6 +50,8 @@ final class Engine {
   final Cluster cluster;
   final Turns turns = new Turns();
   final CompletableFuture<Void> finished = new CompletableFuture<>();
+  /** A service learns here that the cluster has accepted a worker or candidate, as in ("queue", "emails"). It must not block. */
+  volatile BiConsumer<String, String> onRegistered = (kind, name) -> {};
 
   private final Set<Activity> activities = new HashSet<>();
   /** A session can have one claim on a name. Everything uses slot zero, except for workers and for further holders of one lock. */

@@ -40,6 +40,10 @@ final class Job {
     giveBack = threads.prepare(() -> onGiveBack.accept(this));
   }
 
+  int attempt() {
+    return (int) item.number("attempts") + 1;
+  }
+
   void callOff(String reason, String message, boolean isLost) {
     isCalledOff = true;
     if (grant == null) {

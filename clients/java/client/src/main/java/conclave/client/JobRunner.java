@@ -433,12 +433,16 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
   }
 
   private Report conclude(Job job, Grant grant, Throwable failure) {
-    String failed = "Conclave: the work on '" + job.id.key() + "' has failed";
+    String failed = "Conclave: the work on '" + job.id.key() + "' has failed" + (grant.taskKey == null ? "" : " in attempt " + job.attempt());
     if (job.ranTooLong) {
       LOG.log(ERROR, failed + ": it ran longer than runMax", failure);
       return tooLong(job);
     }
     if (failure == null ? grant.wasToldToStop : grant.explains(failure)) {
+      if (failure == null && grant.taskKey != null && !grant.isCompleting) {
+        LOG.log(WARNING,
+            "Conclave: the work on '" + job.id.key() + "' returned after it was told to stop, so the task is given back and may run again");
+      }
       return giveBack(job);
     }
     if (hasEndedByInterrupt(grant, failure)) {
@@ -494,6 +498,9 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
       }
       forget(job);
       giveUp.cancel();
+      if (ended.isDone() && report.kind().equals("failed") && !ended.answer().flag("again")) {
+        LOG.log(ERROR, "Conclave: the task '" + job.id.key() + "' is dead after attempt " + job.attempt());
+      }
     });
   }
 

@@ -47,6 +47,7 @@ final class PoolRunner extends JobRunner<Item> {
       throw engine.monitor.get(() -> session.errorOf(ended));
     }
     hasServed = true;
+    engine.onRegistered.accept("pool", pool);
     retries.onSuccess();
     if (awaitUnlessDraining(session, () -> !session.holds(claim))) {
       LOG.log(WARNING, "Conclave: the pool '" + pool + "' has lost its worker '" + name + "', which serves again once the name is free");

@@ -19,7 +19,7 @@ public final class Pools {
 
   /** The settings of a pool that are to be set. It is immutable, so each method returns a changed copy. */
   public static final class Settings {
-    private final Message fields;
+    final Message fields;
 
     private Settings(Message fields) {
       this.fields = fields;

@@ -30,6 +30,7 @@ final class QueueRunner extends JobRunner<Task> {
       if (!result.join().isDone()) {
         throw engine.monitor.get(() -> session.errorOf(result.join()));
       }
+      engine.onRegistered.accept("queue", consume.list("queues", String.class).get(0));
       retries.onSuccess();
       if (prefetches) {
         prefetcher.run(session);
@@ -60,7 +61,7 @@ final class QueueRunner extends JobRunner<Task> {
 
   @Override
   Task guardOf(Job job, Grant grant, Bytes value) {
-    return new Task(grant, job.id.source(), value, (int) job.item.number("attempts") + 1, engine.threads);
+    return new Task(grant, job.id.source(), value, job.attempt(), engine.threads);
   }
 
   @Override

@@ -3,6 +3,8 @@ package conclave.client;
 import static conclave.client.runtime.Clock.now;
 import static conclave.client.runtime.Threads.LOG;
 import static java.lang.System.Logger.Level.ERROR;
+import static java.lang.System.Logger.Level.INFO;
+import static java.lang.System.Logger.Level.WARNING;
 
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Threads;
@@ -12,10 +14,12 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Queue;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 
@@ -26,19 +30,14 @@ final class ServiceRun {
   // A leader that has failed campaigns again after a pause, which doubles while it keeps failing.
   private static final double LEADER_PAUSE_MIN = 1;
   private static final double LEADER_PAUSE_MAX = 10;
+  /** A leader's work is reported when it has ended this many terms in a row by returning within LEADER_PAUSE_MIN. */
+  private static final int SHORT_TERMS_MAX = 3;
   /** The process may end right after a stop, so the log gets this long for its last lines. */
   private static final double LOG_TIMEOUT = 0.5;
 
   /** A declaration, or a long call of a client. What it throws ends the service. */
   interface Step {
     void take(ServiceRun run) throws InterruptedException;
-
-    default Step andThen(Step next) {
-      return run -> {
-        take(run);
-        next.take(run);
-      };
-    }
   }
 
   /** Makes elect() resign and end. */
@@ -63,6 +62,11 @@ final class ServiceRun {
   /** The queue, pool or election for which each thread is at work. */
   private final Map<Thread, String> working = new ConcurrentHashMap<>();
 
+  /** These are by subject. They complete when the cluster has accepted the declaration, or the worker or candidate. */
+  private final Map<String, CompletableFuture<Void>> declared = new ConcurrentHashMap<>();
+  private final Map<String, CompletableFuture<Void>> registered = new ConcurrentHashMap<>();
+  private volatile boolean hasBeenReady;
+
   private final AtomicReference<RuntimeException> failure = new AtomicReference<>();
   /** This completes with the time of the request. */
   private final CompletableFuture<Double> stopRequested = new CompletableFuture<>();
@@ -72,11 +76,19 @@ final class ServiceRun {
     this.around = around;
     workers = new Engine(settings);
     leaders = new Engine(settings);
-    declarer = new Declarer(leaders);
+    declarer = new Declarer(leaders, stopRequested);
     Runnable supervise = () -> supervise(Clock.seconds(grace), keepMillis);
     Thread supervisor = new Thread(() -> Threads.outlastFullHeap(supervise), "conclave-service");
     supervisor.setDaemon(false);
     supervisor.start();
+  }
+
+  static String subject(String kind, String name) {
+    return "the " + kind + " '" + name + "'";
+  }
+
+  boolean isReady() {
+    return hasBeenReady && !isStopping();
   }
 
   boolean isStopping() {
@@ -113,7 +125,37 @@ final class ServiceRun {
 
   // ---- Steps ----
 
-  void launch(String subject, Step step) {
+  void launchAll(Map<String, Step> declarations, Map<String, Step> functions, Set<String> registrations) {
+    LOG.log(INFO, "Conclave: the service starts, with " + String.join(", ", functions.keySet()));
+    declarations.keySet().forEach(subject -> declared.put(subject, new CompletableFuture<>()));
+    registrations.forEach(subject -> registered.put(subject, new CompletableFuture<>()));
+    workers.onRegistered = leaders.onRegistered = (kind, name) -> registered.get(subject(kind, name)).complete(null);
+    allOf(declared).runAfterBoth(allOf(registered), () -> {
+      hasBeenReady = true;
+      LOG.log(INFO, "Conclave: the service is ready");
+    });
+    declarations.forEach((subject, step) -> launch(subject, run -> {
+      step.take(run);
+      declared.get(subject).complete(null);
+    }));
+    functions.forEach(this::launch);
+  }
+
+  private static CompletableFuture<Void> allOf(Map<String, CompletableFuture<Void>> futures) {
+    return CompletableFuture.allOf(futures.values().toArray(CompletableFuture<?>[]::new));
+  }
+
+  /** Keeps a worker from running anything under the settings of the previous release. */
+  void awaitDeclaration(String kind, String name, Step ifNone) throws InterruptedException {
+    CompletableFuture<Void> declaration = declared.get(subject(kind, name));
+    if (declaration == null) {
+      ifNone.take(this);
+    } else {
+      CompletableFuture.anyOf(declaration, stopRequested).join();
+    }
+  }
+
+  private void launch(String subject, Step step) {
     workers.threads.start(() -> {
       try {
         step.take(this);
@@ -144,6 +186,9 @@ final class ServiceRun {
   void await(Function<ConclaveClient, Worker> start) throws InterruptedException {
     Worker worker;
     synchronized (this) {
+      if (isStopping()) {
+        return;
+      }
       worker = start.apply(new ConclaveClient(workers));
       started.add(worker);
     }
@@ -153,10 +198,21 @@ final class ServiceRun {
     }
   }
 
+  void serve(String pool, int shards, PoolOptions given, Work<Item, Exception> work) throws InterruptedException {
+    PoolOptions options = given.withRoomFor(shards);
+    int room = options.common.capacity();
+    if (room < shards) {
+      int copies = (shards + room - 1) / room;
+      LOG.log(WARNING, "Conclave: the " + shards + " shards of '" + pool + "' need " + copies + " copies with a capacity of " + room);
+    }
+    await(client -> client.serve(pool, options, work));
+  }
+
   void lead(String election, ElectionOptions options, Work<Term, Exception> work) {
+    AtomicInteger shortTerms = new AtomicInteger();
     for (double pause = 0; !Threads.awaitUninterruptibly(stopRequested, now() + pause); ) {
       try {
-        Candidacy.elect(leaders, election, options, term -> leadFor(term, work));
+        Candidacy.elect(leaders, election, options, term -> leadFor(term, work, shortTerms));
       } catch (LeaderFailed failed) {
         pause = pause == 0 || failed.ledFor > LEADER_PAUSE_MAX ? LEADER_PAUSE_MIN : Math.min(2 * pause, LEADER_PAUSE_MAX);
       } catch (InterruptedException | OutOfMemoryError passing) {
@@ -166,10 +222,16 @@ final class ServiceRun {
     }
   }
 
-  private static void leadFor(Term term, Work<Term, Exception> work) throws LeaderFailed {
+  private static void leadFor(Term term, Work<Term, Exception> work, AtomicInteger shortTerms) throws LeaderFailed {
     double begunAt = now();
     try {
       work.run(term);
+      if (now() - begunAt >= LEADER_PAUSE_MIN || term.grant.ending() != null) {
+        shortTerms.set(0);
+      } else if (shortTerms.incrementAndGet() == SHORT_TERMS_MAX) {
+        LOG.log(WARNING, "Conclave: the leader of '" + term.name()
+            + "' keeps returning at once, which ends its term. To stay the leader, it must run until it is told to stop");
+      }
     } catch (Throwable thrown) {
       if (!term.grant.explains(thrown)) {
         LOG.log(ERROR, "Conclave: the leader of '" + term.name() + "' has failed, so it resigns and campaigns again", thrown);
@@ -183,6 +245,7 @@ final class ServiceRun {
   /** This is repeated if the heap is too full for it. */
   private void supervise(double grace, long keepMillis) {
     double begunAt = stopRequested.join();
+    LOG.log(INFO, "Conclave: the service drains, for up to " + grace + " s");
     leaders.close();
     synchronized (this) {
       // A worker that is not listed by now takes no task.

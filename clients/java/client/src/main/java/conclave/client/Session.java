@@ -101,6 +101,22 @@ final class Session {
     return result;
   }
 
+  /** Returns the session's id once the cluster knows it. An operation needs no such call. The caller must not hold the monitor. */
+  long open() {
+    engine.monitor.run(this::advance);
+    changed.awaitUninterruptibly(() -> mayWork() || core.hasEnded(), now() + engine.settings.timeout());
+    return engine.monitor.get(() -> {
+      if (core.hasEnded()) {
+        throw Reasons.ORDINARY_END.contains(core.endReason()) ? new NotAppliedException(core.endReason(), core.endMessage())
+            : new RejectedException(core.endReason(), core.endMessage());
+      }
+      if (!mayWork()) {
+        throw new NotAppliedException(link.failover.reason(), link.failover.trouble());
+      }
+      return core.id();
+    });
+  }
+
   /** Returns the answer to an operation. One that is still in doubt at the timeout is dropped. */
   Message perform(String kind, Message body) {
     return performing(all -> all.submit(kind, body)).awaitUninterruptibly();

@@ -13,7 +13,11 @@ import conclave.client.ConclaveClient;
 import conclave.client.ConclaveException;
 import conclave.client.ConclaveService;
 import conclave.client.Guard;
+import conclave.client.NotAppliedException;
+import conclave.client.PoolOptions;
 import conclave.client.Pools;
+import conclave.client.QueueOptions;
+import conclave.client.QueueSettings;
 import conclave.client.RejectedException;
 import conclave.client.ScheduleSettings;
 import conclave.client.Work;
@@ -27,6 +31,7 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
@@ -72,6 +77,59 @@ class ServiceTest {
   }
 
   @Test
+  void itIsReadyAsAStandbyAndHasRoomForItsShards(ConclaveClient client) throws Exception {
+    Work<Guard, Exception> stay = guard -> guard.sleep(LONG);
+    try (ConclaveService leader = new ConclaveService(conclave.builder()).lead("ready/e", stay)) {
+      leader.start();
+      leader.awaitReady(LONG);
+      service.lead("ready/e", stay).cron("ready/c", "@yearly", stay)
+          .declarePool("ready/all", 101, Pools.Settings.none()).serve("ready/all", stay)
+          .declarePool("ready/some", 5, Pools.Settings.none()).serve("ready/some", PoolOptions.defaults().capacity(2).weight(2), stay)
+          .start();
+      service.awaitReady(LONG);
+    }
+    assertEquals(1, client.queues().describe("ready/c").workers());
+    assertEquals(101, client.pools().describe("ready/all").workers().get(0).capacity());
+    assertEquals(2, client.pools().describe("ready/some").workers().get(0).capacity());
+    service.stop();
+    assertFalse(service.isReady());
+  }
+
+  @Test
+  void oneThatCannotConnectIsHealthyButNotReady() {
+    try (ConclaveService wrong = new ConclaveService(conclave.builder().endpoints("https://" + conclave.endpoints()))) {
+      wrong.work("wrong", task -> {}).start();
+      assertFails(NotAppliedException.class, "TIMED_OUT", () -> wrong.awaitReady(Duration.ofMillis(100)));
+      assertTrue(wrong.isHealthy());
+    }
+  }
+
+  @Test
+  void itServesQueuesByPriority(ConclaveClient client) throws Exception {
+    List.of("low", "high", "high").forEach(queue -> client.enqueue(queue, ""));
+    service.work(List.of("high", "low"), QueueOptions.defaults(), task -> seen.add(task.queue())).start();
+    assertEquals(List.of("high", "high", "low"), List.of(next(seen), next(seen), next(seen)));
+  }
+
+  @Test
+  void itLogsAttemptsDeathsAndShortTerms(ConclaveClient client) throws Exception {
+    Logger log = Logger.getLogger("conclave");
+    log.setFilter(line -> seen.add(line.getMessage()));
+    try {
+      client.put("bad/t", "");
+      service.declareQueue("bad", QueueSettings.none().attempts(2).backoff(Duration.ofMillis(1))).work("bad", task -> {
+        throw new IllegalStateException("on purpose");
+      }).lead("short", term -> {}).start();
+      for (String text : List.of("'bad/t' has failed in attempt 1", "'bad/t' is dead after attempt 2", "'short' keeps returning")) {
+        eventually(() -> seen.toString().contains(text));
+      }
+      assertFalse(seen.toString().contains("'bad/t' is dead after attempt 1"));
+    } finally {
+      log.setFilter(null);
+    }
+  }
+
+  @Test
   void aLeaderComesBackHoweverItFails() throws Exception {
     failOnce("refusal", term -> {
       throw new RejectedException("NO_POOL", "one of its own calls was refused");
@@ -104,6 +162,7 @@ class ServiceTest {
     service.lead("refused/e", term -> term.sleep(LONG)).work("refused/p", task -> {});
     assertThrows(IllegalArgumentException.class, () -> service.work("refused/p", task -> {}));
     assertEquals(assertFails(RejectedException.class, "IS_A_POOL", service::run), service.failure().orElseThrow());
+    assertFails(RejectedException.class, "IS_A_POOL", () -> service.awaitReady(LONG));
     assertFalse(service.isHealthy());
   }
 

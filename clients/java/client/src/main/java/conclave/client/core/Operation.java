@@ -50,6 +50,7 @@ public final class Operation {
   long token;
   long revision;
   boolean wasQueued;
+  Runnable onAccepted;
   final List<Message> earlyNotifications = new ArrayList<>();
   Operations.Deadline deadline;
   double waitUntil;
@@ -71,6 +72,11 @@ public final class Operation {
 
   public long token() {
     return token;
+  }
+
+  /** Has the action run when the cluster has granted or queued this claim. */
+  public void whenAccepted(Runnable action) {
+    onAccepted = action;
   }
 
   public boolean wasQueued() {

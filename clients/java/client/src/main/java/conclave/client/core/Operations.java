@@ -339,6 +339,9 @@ public final class Operations {
       finish(new Ended(operation, Outcome.DONE, "", "", answer));
       return;
     }
+    if (operation.onAccepted != null) {
+      operation.onAccepted.run();
+    }
     // A join has no list of claims, and its revision serves as its token.
     long revision = answer.number("revision");
     Message state = answer.has("claims") ? answer.messages("claims").get(0) : Message.of("granted", true, "token", revision);
