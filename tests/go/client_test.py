@@ -103,6 +103,10 @@ class NewProject(unittest.TestCase):
         self.shell("go build -o mailer", self.project)
         with cluster.make(suite.OPTIONS, 1) as servers:
             check_mailer([self.project / "mailer"], servers.endpoints)
+        for name, mark in ("main.go", "func newService"), ("main_test.go", "func TestShop"):
+            (source,) = [block for block in re.findall(r"```go\n(.*?)```", self.PAGE, re.S) if mark in block]
+            (self.project / name).write_text(source)
+        self.shell("go test -vet=off -timeout 2m . >&2", self.project, CONCLAVE_BINARY=os.path.abspath(suite.OPTIONS.conclave))
 
     def test_it_takes_the_module_from_a_branch_and_each_from_its_tag(self) -> None:
         (steps,) = self.project.glob("*-tags.txt")

@@ -103,9 +103,9 @@ class Outside(suite.Clustered, unittest.TestCase):
     def test_the_first_program_and_the_test_of_the_page(self):
         project = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         (project / "pom.xml").write_text(pom("".join(blocks("xml"))))
-        (junit_example,) = [block for block in blocks("java") if "class BackupTest" in block]
+        shop, shop_test = [block for block in blocks("java") if "class Shop" in block]
         for path, source in {"src/main/java/Mailer.java": blocks("java")[0], "src/main/java/Counter.java": blocks("java")[1],
-                             "src/test/java/BackupTest.java": junit_example}.items():
+                             "src/main/java/Shop.java": shop, "src/test/java/ShopTest.java": shop_test}.items():
             (project / path).parent.mkdir(parents=True, exist_ok=True)
             (project / path).write_text(source)
 
