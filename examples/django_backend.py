@@ -12,6 +12,7 @@ A task that raises is retried, so it must be safe to repeat. Results are not sto
 import contextlib
 import dataclasses
 import datetime
+import logging
 import socket
 import time
 import traceback
@@ -87,7 +88,7 @@ class Backend(BaseTaskBackend):
         task_started.send(type(self), task_result=result)
         context = [TaskContext(task_result=result)] if task.takes_context else []
         try:
-            task.call(*context, *result.args, **result.kwargs)
+            value = task.call(*context, *result.args, **result.kwargs)
         except conclave.Postpone:
             raise
         except BaseException as error:
@@ -95,22 +96,28 @@ class Backend(BaseTaskBackend):
                                            traceback=traceback.format_exc()))
             self._finish(result, TaskResultStatus.FAILED)
             raise
-        self._finish(result, TaskResultStatus.SUCCESSFUL)
+        self._finish(result, TaskResultStatus.SUCCESSFUL, value)
 
     def _result(self, task: Task, name: str, enqueued_at: datetime.datetime, args: list[Any], kwargs: dict[str, Any]) -> TaskResult:
         return TaskResult(task=task, id=name, status=TaskResultStatus.READY, enqueued_at=enqueued_at, started_at=None, finished_at=None,
                           last_attempted_at=None, args=args, kwargs=kwargs, backend=self.alias, errors=[], worker_ids=[])
 
-    def _finish(self, result: TaskResult, status: TaskResultStatus) -> None:
+    def _finish(self, result: TaskResult, status: TaskResultStatus, value: object = None) -> None:
+        result = dataclasses.replace(result, status=status, finished_at=timezone.now())
+        # Django's own backends do the same, because the constructor takes no return value.
+        object.__setattr__(result, "_return_value", value)
         # A receiver's error must not repeat a task that has succeeded.
-        task_finished.send_robust(type(self), task_result=dataclasses.replace(result, status=status, finished_at=timezone.now()))
+        task_finished.send_robust(type(self), task_result=result)
 
 
 def main() -> None:
     django.setup()
     for backend in task_backends.all():
         if isinstance(backend, Backend):
-            for queue in backend.queues:
+            if not backend.queues:
+                logging.getLogger(__name__).warning("QUEUES of the backend %r is empty, which allows any queue, but this worker serves "
+                                                    "only 'default'. List the others in QUEUES", backend.alias)
+            for queue in backend.queues or ["default"]:
                 service.work(backend.prefix + queue, **backend.work_options)(backend.execute)
     service.run()
 

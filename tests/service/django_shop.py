@@ -1,6 +1,8 @@
 """The tasks of frameworks_test.py."""
 from django.db import connection
-from django.tasks import task
+from django.dispatch import receiver
+from django.tasks import TaskResultStatus, task
+from django.tasks.signals import task_finished
 
 
 def insert(number, attempt):
@@ -13,3 +15,10 @@ def receipt(context, number, breaks_connection=False):
     if breaks_connection and context.attempt == 1:
         connection.cursor().execute("SELECT pg_terminate_backend(pg_backend_pid())")
     insert(number, context.attempt)
+    return number
+
+
+@receiver(task_finished)
+def report(task_result, **_):
+    if task_result.status == TaskResultStatus.SUCCESSFUL:
+        print("returned", task_result.return_value, flush=True)

@@ -92,6 +92,11 @@ class Django(Site):
         self.wait_until_empty("shop/default")
         self.assertEqual(self.sql.execute("SELECT attempt, at >= %s FROM receipts", [due]).fetchall(), [(1, True)])
 
+    def test_any_queue_means_the_default_one_and_a_receiver_gets_the_return_value(self):
+        self.receipt.enqueue(7)
+        with mock.patch.dict(os.environ, ANY_QUEUE="1"):
+            self.assertIn("serves only 'default'", self.worker().wait_for("returned 7"))
+
     def test_only_tasks_are_run(self):
         self.client.enqueue("shop/default", {"path": "django_shop.insert", "args": [0, 0], "kwargs": {}, "due": 0}, name="function")
         self.worker()
@@ -107,6 +112,7 @@ class FastApi(Site):
         for month in ("march", "april"):
             with TestClient(names["app"]) as web:
                 self.assertEqual(web.get("/health").status_code, 200)
+                wait_until("it is ready", lambda: web.get("/ready").status_code == 200)
                 self.assertEqual(web.post(f"/exports/{month}").status_code, 202)
                 self.wait_until_empty("exports")
                 self.assertTrue(self.client.get(f"exported/{month}"))
