@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Takes three copies of a service through a start in an outage, an operator's tuning, a rolling deploy and a failing database.
+"""Takes three copies of a service through a start in an outage, an operator's tuning, a rolling deploy, a failing database and a rollback.
 
     deploy_test.py --conclave BINARY -- COMMAND...
 
@@ -9,11 +9,12 @@ must then exit with 0, or as a JVM does with 143. It logs to its standard output
     CONCLAVE_ENDPOINTS
     COPY        a word that names this process
     CRON        the expression of its cron line
+    EDITED      a number that differs between the releases: the running_max of shop/receipts, and the delay of shop/carts in ms
     DATABASE    a file. To *write* is to open it for appending, add the line "COPY WORDS\\n" in one call, and close it. That fails
                 while the file's directory is gone, and the function then fails with that error.
 
 The outage lasts until each copy has logged that it cannot declare its pool, so a timeout of 2 s shortens the test.
-The service registers these, and names no other settings:
+The service registers these, and names no other settings than EDITED's:
 
     the queue shop/receipts     4 at once, 50 attempts. Writes "begin NAME ATTEMPT", sleeps for 300 ms, and writes "end NAME ATTEMPT".
                                 NAME is the task's, and the first attempt is 1.
@@ -37,6 +38,7 @@ from harness.child import Child
 
 QUEUES = ("shop/receipts", "shop/emails")
 OLD_LINE, NEW_LINE = "0 3 1 1 *", "@every 1s"
+EDITED = {OLD_LINE: 125, NEW_LINE: 250}
 
 wait_until = functools.partial(wait.wait_until, limit=90, pause=0.05)
 
@@ -52,7 +54,8 @@ class Shop:
         self.tasks = []
 
     def start(self, name, line):
-        variables = {"CONCLAVE_ENDPOINTS": self.server.endpoint, "COPY": name, "CRON": line, "DATABASE": str(self.database)}
+        variables = {"CONCLAVE_ENDPOINTS": self.server.endpoint, "COPY": name, "CRON": line, "DATABASE": str(self.database),
+                     "EDITED": str(EDITED[line])}
         self.copies[name] = self.stack.enter_context(Child(self.command, env=os.environ | variables))
 
     def stop(self, name):
@@ -88,6 +91,15 @@ class Shop:
 
         wait_until(f"{count} copies work on the queues", have_come)
 
+    def wait_for_settings(self, line):
+        """Waits for the edited settings of a release, beside which the operator's tuning must have stayed."""
+        def read():
+            queue, pool = self.client.describe_queue(QUEUES[0]).settings, self.client.describe_pool("shop/carts")
+            assert (queue["attempts"], queue["backoff"], pool.rejoin) == (60, 0.1, 2), (queue, pool)
+            return queue["running_max"], pool.delay * 1000
+
+        wait_until(f"the edited settings are {EDITED[line]}", lambda: read() == (EDITED[line], EDITED[line]))
+
     def wait_until_all_is_well(self):
         leads, items = len(self.rows("lead")), len(self.rows("item"))
         self.wait_for_workers(3)
@@ -103,7 +115,8 @@ def start_in_an_outage(shop):
         shop.start(f"old{number}", OLD_LINE)
     # The outage must outlast a call's timeout, or the call's own retries would be enough.
     for copy in shop.copies.values():
-        copy.wait_for("shop/carts")
+        output = copy.wait_for("shop/carts", 2)  # The line of its start names the pool too.
+        assert "the service starts" in output and "the service is ready" not in output
     shop.server.start()
     shop.wait_until_all_is_well()
     assert shop.client.describe_queue(QUEUES[0]).settings["attempts"] == 50
@@ -114,7 +127,7 @@ def tune(shop):
     """Changes settings that the service names, and others."""
     shop.client.update_queue(QUEUES[0], attempts=60, backoff=0.1, backoff_max=0.5)
     shop.client.update_queue(QUEUES[1], attempts=60, backoff=0.1, backoff_max=0.5)
-    shop.client.update_pool("shop/carts", delay=0.5, rejoin=2)
+    shop.client.update_pool("shop/carts", rejoin=2)
     call(shop.server, "/v1/schedule/update", name="shop/report", settings={"paused": True, "late_max_ms": 60000})
 
 
@@ -131,13 +144,21 @@ def deploy(shop):
         assert not extra, f"tasks were charged or repeated: {extra}"
 
     wait_until("the edited line takes effect", lambda: shop.client.describe_schedule("shop/report").expression == NEW_LINE)
-    schedule, pool = shop.client.describe_schedule("shop/report"), shop.client.describe_pool("shop/carts")
-    assert (schedule.paused, schedule.late_max, pool.delay, pool.rejoin) == (True, 60, 0.5, 2), (schedule, pool)
-    assert shop.client.describe_queue(QUEUES[0]).settings["attempts"] == 60
-    for differing in (QUEUES[0], "shop/carts"):
-        shop.copies["new0"].wait_for(differing)
+    schedule = shop.client.describe_schedule("shop/report")
+    assert (schedule.paused, schedule.late_max) == (True, 60), schedule
+    shop.wait_for_settings(NEW_LINE)
+    shop.copies["new0"].wait_for("keeps settings that differ", 2)
     shop.client.resume_schedule("shop/report")
     wait_until("the report runs", lambda: shop.rows("report"))
+
+
+def restart_an_old_copy_last(shop):
+    shop.start("late", OLD_LINE)
+    shop.copies["late"].wait_for("the service is ready")
+    shop.wait_for_settings(OLD_LINE)
+    shop.stop("late")
+    shop.copies["late"].wait_for("the service drains")
+    shop.wait_for_settings(NEW_LINE)
 
 
 def fail_the_database(shop):
@@ -151,9 +172,16 @@ def fail_the_database(shop):
     shop.wait_until_all_is_well()
 
 
-def stop_all(shop):
+def roll_back(shop):
+    shop.start("back", OLD_LINE)
+    shop.copies["back"].wait_for("the service is ready")
     for number in range(3):
         shop.stop(f"new{number}")
+    shop.wait_for_settings(OLD_LINE)
+
+
+def stop_all(shop):
+    shop.stop("back")
     assert shop.client.leader("shop/sweeper") is None
     tokens = collections.defaultdict(list)
     for _, *name, token in shop.rows("lead") + shop.rows("item"):
@@ -169,7 +197,7 @@ def main():
     with cluster.make(options, 1) as servers, contextlib.ExitStack() as stack:
         shop = Shop(servers, options.command, stack)
         try:
-            for step in (start_in_an_outage, tune, deploy, fail_the_database, stop_all):
+            for step in (start_in_an_outage, tune, deploy, restart_an_old_copy_last, fail_the_database, roll_back, stop_all):
                 print(step.__name__, flush=True)
                 step(shop)
         except BaseException:

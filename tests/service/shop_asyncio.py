@@ -1,9 +1,13 @@
 """The service of deploy_test.py, with asyncio. The short timeout only shortens the test's outage."""
 import asyncio
+import logging
 import os
 
 import conclave
 
+EDITED = int(os.environ["EDITED"])
+
+logging.basicConfig(level=logging.INFO)
 service = conclave.aio.Service(timeout=2)
 
 
@@ -12,7 +16,7 @@ def write(*words):
         print(os.environ["COPY"], *words, file=database)
 
 
-@service.work("shop/receipts", at_once=4, attempts=50)
+@service.work("shop/receipts", at_once=4, attempts=50, running_max=EDITED)
 @service.work("shop/emails")
 async def send(task):
     write("begin", task.name, task.attempt)
@@ -20,7 +24,7 @@ async def send(task):
     write("end", task.name, task.attempt)
 
 
-@service.serve("shop/carts", shards=6, rejoin=1)
+@service.serve("shop/carts", shards=6, rejoin=1, delay=EDITED / 1000)
 async def keep_carts(item):
     while await item.wait(0.1):
         write("item", item.name, item.token)

@@ -1,9 +1,13 @@
 """The service of deploy_test.py, with threads. The short timeout only shortens the test's outage."""
+import logging
 import os
 import time
 
 import conclave
 
+EDITED = int(os.environ["EDITED"])
+
+logging.basicConfig(level=logging.INFO)
 service = conclave.Service(timeout=2)
 
 
@@ -12,7 +16,7 @@ def write(*words):
         print(os.environ["COPY"], *words, file=database)
 
 
-@service.work("shop/receipts", at_once=4, attempts=50)
+@service.work("shop/receipts", at_once=4, attempts=50, running_max=EDITED)
 @service.work("shop/emails")
 def send(task):
     write("begin", task.name, task.attempt)
@@ -20,7 +24,7 @@ def send(task):
     write("end", task.name, task.attempt)
 
 
-@service.serve("shop/carts", shards=6, rejoin=1)
+@service.serve("shop/carts", shards=6, rejoin=1, delay=EDITED / 1000)
 def keep_carts(item):
     while item.wait(0.1):
         write("item", item.name, item.token)

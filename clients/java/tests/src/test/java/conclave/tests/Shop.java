@@ -18,9 +18,10 @@ final class Shop {
   private Shop() {}
 
   public static void main(String[] arguments) {
+    int edited = Integer.parseInt(System.getenv("EDITED"));
     new ConclaveService(ConclaveClient.builder().timeout(Duration.ofSeconds(2)))
-        .declareQueue("shop/receipts", QueueSettings.none().attempts(50))
-        .declarePool("shop/carts", 6, Pools.Settings.none().rejoin(Duration.ofSeconds(1)))
+        .declareQueue("shop/receipts", QueueSettings.none().attempts(50).runningMax(edited))
+        .declarePool("shop/carts", 6, Pools.Settings.none().rejoin(Duration.ofSeconds(1)).delay(Duration.ofMillis(edited)))
         .work("shop/receipts", QueueOptions.defaults().atOnce(4), Shop::send)
         .work("shop/emails", Shop::send)
         .serve("shop/carts", item -> keepWriting(item, "item " + item.name()))
