@@ -71,7 +71,7 @@ def leader_cost(options: argparse.Namespace, kind: str, on_replicas: bool) -> fl
         replicas = [add_replica(servers, name) for name in ("r1", "r2")]
         hosts = replicas if on_replicas else [leader]
         command = ([options.conclave, "bench", "watch", "--watchers", str(CROWD), "--for", "1h"] if kind == "watchers" else
-                   [pathlib.Path(options.conclave).parent / "bench_sessions", "--streams", "1000",
+                   [str(pathlib.Path(options.conclave).parent / "bench_sessions"), "--streams", "1000",
                     "--sessions", str(CROWD // 1000), "--ttl", "10"])
         with subprocess.Popen([*command, "--endpoints", ",".join(host.endpoint for host in hosts)], stdout=subprocess.DEVNULL) as crowd:
             try:
