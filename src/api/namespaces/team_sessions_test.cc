@@ -41,6 +41,7 @@ TEST_F(TeamSessionsTest, OnlyTheRightToTheWholeNamespaceCounts) {
   grant("bob", "a", "READ");
   EXPECT_EQ(bobs_rights(), "000");
   grant("bob", "a");
+  grant("ann", "a.workers");
   call_expecting_ok("ann", kPoolsCreate, "name: 'a'");
   call_expecting_ok("ann", kPoolsServe, operation(5, "serve { pool: 'a' worker: 'w' }"));
   call_expecting_ok("ann", kQueuesConsume, operation(5, "consume { queues: 'a/q' capacity: 1 }"));

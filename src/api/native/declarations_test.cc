@@ -34,6 +34,7 @@ TEST_F(DeclarationsTest, OnlyWhatTheCodeHasChangedTakesEffect) {
   tune("paused: false");
   EXPECT_EQ(declare("attempts: 3 running_max: 2"), "{attempts:3,running_max:9}");
   EXPECT_EQ(declare(""), "{attempts:3,running_max:9}");
+  EXPECT_EQ(declare("attempts: 3 running_max: 2"), "{attempts:3,running_max:9}");
   EXPECT_EQ(declare("running_max: 0"), "{attempts:3}");
   tune("backoff_max_ms: 10");
   EXPECT_EQ(declare("backoff_ms: 50"), "{attempts:3,backoff_ms:50,backoff_max_ms:50}");

@@ -189,7 +189,7 @@ TEST_F(QueueControlsTest, AGuardThatFailsEnqueuesNothing) {
 }
 
 TEST(QueueSettings, RetryDelaysStayBetweenTheFirstAndTheLongest) {
-  EXPECT_EQ(retry_delay_ms_of({}, 3, 7), 4000U) << "without settings there is no jitter";
+  EXPECT_NE(retry_delay_ms_of({}, 3, 7), retry_delay_ms_of({}, 3, 8)) << "they vary without settings too";
   const v1::QueueSettings settings = decode_queue_settings(R"({"backoff_ms":10000,"backoff_max_ms":60000})");
   for (const uint32_t failure : {1U, 2U, 4U, 999U}) {
     std::set<uint64_t> delays;

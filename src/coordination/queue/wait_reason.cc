@@ -49,8 +49,8 @@ Queues::WaitReason Queues::wait_reason(Instant now, const keyspace::View& view, 
     return {"CRASHES", "tasks that were lost with many workers run in smaller groups, to find the one that crashes"};
   if (std::ranges::all_of(with_places, [&](LeaseId lease) { return queue.failures.is_set_aside(now, who(lease)); }))
     return {"SET_ASIDE",
-            "the workers with free places are set aside, so a retry waits up to a minute after their latest failure, "
-            "and a last one ten"};
+            "the workers with free places are set aside: each rests for up to a minute after a failure, and takes "
+            "last attempts one at a time, up to ten minutes apart"};
   // Only the leader knows the last two causes, so other servers see just that the next task is not assigned.
   const Task* const next = queue.waiting.next(kFresh, kSuspect).task;
   if (now < next->ready_at + std::chrono::seconds(1)) return {};

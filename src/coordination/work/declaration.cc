@@ -68,7 +68,8 @@ bool plan_declaration(const keyspace::View& view, ByteView name, const v1::Decla
   if (present == nullptr && declarer.again()) return false;
   if (present != nullptr) {
     const std::optional<Declaration> last = last_declaration(view, name);
-    if (last && last->settings == next.settings) return false;
+    // A service that names no settings must not make those of another look new.
+    if (last && (next.settings.empty() || last->settings == next.settings)) return false;
     // Two releases that run side by side must not undo each other's settings every few seconds.
     if (last && declarer.again() && view.session(last->session) != nullptr) return false;
     keep_only_news(last, *present, settings);
