@@ -57,7 +57,7 @@ func (r *serviceRun) declareSettings(kind, name string, settings wire.Fields) (i
 	}
 	request["name"] = name
 	err = r.declare(r.active, name, func() error {
-		err := r.sendDeclaration(kind, request, false)
+		err := r.sendDeclaration(kind, request, namesAny, false)
 		if isDeclared = err == nil; Reason(err) == "NOT_YET" || Reason(err) == "POOL_DIFFERS" {
 			return nil
 		}
@@ -66,7 +66,7 @@ func (r *serviceRun) declareSettings(kind, name string, settings wire.Fields) (i
 	if err == nil && namesAny {
 		r.launch(subject(kind, name), func(*serviceRun) error {
 			for transport.Sleep(r.active, repeatInterval) {
-				_ = r.sendDeclaration(kind, request, true) // The next one makes up for a failure.
+				_ = r.sendDeclaration(kind, request, namesAny, true) // The next one makes up for a failure.
 			}
 			return nil
 		})
@@ -74,22 +74,25 @@ func (r *serviceRun) declareSettings(kind, name string, settings wire.Fields) (i
 	return isDeclared, err
 }
 
-func (r *serviceRun) sendDeclaration(kind string, request wire.Fields, again bool) error {
+func (r *serviceRun) sendDeclaration(kind string, request wire.Fields, namesAny, again bool) error {
 	c := r.client
 	if err := c.begin(); err != nil {
 		return err
 	}
 	defer c.activities.Done()
-	session, err := c.session(0).open(r.active)
-	if err != nil {
-		return err
+	// Without settings there is nothing to defend, and a session would count against the namespace's limit.
+	if namesAny {
+		session, err := c.session(0).open(r.active)
+		if err != nil {
+			return err
+		}
+		request["declarer"] = wire.Fields{"session": session, "again": again}
 	}
-	request["declarer"] = wire.Fields{"session": session, "again": again}
 	var answer struct {
 		Others string `json:"other_settings"`
 	}
 	// Unlike ask, this does not wait for the feature level, which would delay each start on an older cluster.
-	err = c.caller.call(r.active, "/v1/"+kind+"/declare", idempotent, request, &answer)
+	err := c.caller.call(r.active, "/v1/"+kind+"/declare", idempotent, request, &answer)
 	if err == nil && !again && answer.Others != "" {
 		c.cluster.Logger.Warn("Conclave: the "+kind+" keeps settings that differ from the service's", "name", request["name"], "settings", answer.Others)
 	}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
+	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -13,6 +15,7 @@ import (
 	"time"
 
 	"conclave.example/conclave"
+	"conclave.example/conclave/conclavetest"
 )
 
 // tests/service takes a service through outages, tuning and a deploy.
@@ -188,4 +191,15 @@ func TestAServiceLogsAttemptsDeathsAndShortTerms(t *testing.T) {
 	equal(t, service.Start(), nil)
 	eventually(t, "all is logged", func() bool { return logged("attempt=2") == 2 && logged("keeps returning at once") > 0 })
 	equal(t, []int{logged("attempt=1"), logged("a task is dead")}, []int{1, 1})
+}
+
+func TestAWorkerWithoutSettingsNeedsOnlyItsOwnSession(t *testing.T) {
+	own := conclavetest.Start(t)
+	service := conclave.Service{Config: own.Config()}
+	service.Work("q", idle, conclave.WorkOptions{})
+	defer service.Stop()
+	equal(t, errors.Join(service.Start(), service.WaitReady(ctx)), nil)
+	list := must(http.Post("http://"+own.Endpoint+"/v1/session/list", "application/json", strings.NewReader("{}")))
+	defer list.Body.Close()
+	equal(t, strings.Count(string(must(io.ReadAll(list.Body))), `"ttl_ms"`), 1)
 }

@@ -345,3 +345,11 @@ def test_a_stop_is_orderly_if_only_the_cluster_is_late(site, text):
         child.wait_for("working")
         site.cluster.servers[0].kill()
         assert child.stop() == 0, child.output()
+
+
+def test_a_worker_without_settings_needs_only_its_own_session(site):
+    service = conclave.Service()
+    service.work("q")(print)
+    with service:
+        service.wait_until_ready(LIMIT)
+        assert len(site.sessions()) == 1

@@ -36,7 +36,8 @@ async def _declare_settings(run: Run, kind: str, name: str, settings: Message) -
     engine, what, is_declared = run.declarer._engine.get(), subject(kind, name), False
 
     async def send(again: bool) -> Message:
-        declarer = {"session": await engine.session().open(), "again": again}
+        # Without settings there is nothing to defend, and a session would count against the namespace's limit.
+        declarer = {"session": await engine.session().open() if settings else 0, "again": again}
         request = {"name": name, "declarer": declarer, **({"settings": settings} if kind == "queue" else settings)}
         # Unlike _set(), this does not wait for the feature level, which would delay each start on an older cluster.
         return await engine.cluster.call(f"/v1/{kind}/declare", request, is_read=False, is_idempotent=True)

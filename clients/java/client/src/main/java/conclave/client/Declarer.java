@@ -55,7 +55,9 @@ record Declarer(Engine engine, Future<?> stopRequested) {
   private boolean declareSettings(String kind, String name, Message settings) throws InterruptedException {
     Message request = Message.of("name", name).with(kind.equals("queue") ? Message.of("settings", settings) : settings);
     boolean isDeclared = declare(name, Set.of("NOT_YET", "POOL_DIFFERS"), () -> {
-      String others = sendDeclaration(kind, request, false).text("other_settings", "");
+      // Without settings there is nothing to defend, and a session would count against the namespace's limit.
+      String others = sendDeclaration(kind, settings.fields().isEmpty() ? request : withDeclarer(request, false))
+          .text("other_settings", "");
       if (!others.isEmpty()) {
         LOG.log(WARNING, "Conclave: " + ServiceRun.subject(kind, name) + " keeps settings that differ from the service's: " + others);
       }
@@ -69,7 +71,7 @@ record Declarer(Engine engine, Future<?> stopRequested) {
   private void repeat(String kind, Message request) {
     while (!Threads.awaitUninterruptibly(stopRequested, Clock.now() + REPEAT_INTERVAL)) {
       try {
-        sendDeclaration(kind, request, true);
+        sendDeclaration(kind, withDeclarer(request, true));
       } catch (ConclaveException harmless) {
         // The next one makes up for it.
       }
@@ -77,9 +79,13 @@ record Declarer(Engine engine, Future<?> stopRequested) {
   }
 
   /** Unlike other calls, this does not wait for the feature level, which would delay each start on an older cluster. */
-  private Message sendDeclaration(String kind, Message request, boolean again) {
+  private Message sendDeclaration(String kind, Message request) {
+    return engine.call("/v1/" + kind + "/declare", request, Effect.IDEMPOTENT_WRITE);
+  }
+
+  private Message withDeclarer(Message request, boolean again) {
     Message declarer = Message.of("session", engine.monitor.get(() -> engine.session(0)).open(), "again", again);
-    return engine.call("/v1/" + kind + "/declare", request.with(Message.of("declarer", declarer)), Effect.IDEMPOTENT_WRITE);
+    return request.with(Message.of("declarer", declarer));
   }
 
   void keepSchedule(String name, ScheduleSettings line) throws InterruptedException {

@@ -105,6 +105,15 @@ class ServiceTest {
   }
 
   @Test
+  void aWorkerWithoutSettingsNeedsOnlyItsOwnSession() throws Exception {
+    try (ConclaveService bare = new ConclaveService(conclave.builder().ttl(Duration.ofSeconds(77)))) {
+      bare.work("bare", task -> {}).start();
+      bare.awaitReady(LONG);
+      assertEquals(2, conclave.run("sessions", "-o", "json").split("\"ttl_ms\"\\W+77000").length);
+    }
+  }
+
+  @Test
   void itServesQueuesByPriority(ConclaveClient client) throws Exception {
     List.of("low", "high", "high").forEach(queue -> client.enqueue(queue, ""));
     service.work(List.of("high", "low"), QueueOptions.defaults(), task -> seen.add(task.queue())).start();
