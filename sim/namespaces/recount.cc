@@ -43,6 +43,8 @@ keyspace::Usage recount(const keyspace::Keyspace& keyspace, const keyspace::Name
   for (const auto& [key, record] : keyspace.tables().records()) {
     // The timer of a lock delay is named after a lease, and belongs to no namespace.
     if (key.starts_with("namespace/") || key.starts_with("auth/") || key.starts_with("timer/lock/")) continue;
+    // The record of a break lasts for one TTL, and no release has counted it.
+    if (key.starts_with("expire/")) continue;
     if (key.starts_with(keyspace::owner_record_prefix(space.id)) || mentions_any(key, prefixes))
       usage.add(keyspace::Usage::of_record(key, record.value.size()));
   }

@@ -129,6 +129,7 @@ class FakeBackend : public SessionsBackend {
   // Makes this server forget all that is not in the state, and lead in a new term.
   void restart() {
     coordinator_.before_state_replaced(now);
+    coordinator_.hasten_clock_ticks(now);
     coordinator_.set_leading(Term(++term));
     coordinator_.on_outage(now);
     settle();
