@@ -69,13 +69,14 @@ std::expected<Claim, client::Error> as_claim(std::expected<Held, client::Error> 
   return Claim(std::move(*answer));
 }
 
-// Returns the session description "HOST pid PID: COMMAND", truncated to valid text that fits.
+// Returns the session description "HOST pid PID: PROGRAM", as valid text that fits. Arguments may hold secrets, and
+// the description goes into lists, logs and the history.
 std::string describe_holder(const std::vector<std::string>& command, pid_t pid) {
   std::string text = fmt::format("{} pid {}", server::machine_name(), pid);
-  if (!command.empty()) text += ":";
-  for (const std::string& word : command) {
-    if (text.size() + 1 + word.size() > kNoteBytesMax) break;
-    text += " " + word;
+  if (!command.empty()) {
+    // By mistake, the first word may be a whole command line in quotes, or a variable's assignment.
+    const std::string program = command.front().substr(0, command.front().find_first_of(" \t\n="));
+    if (text.size() + 2 + program.size() <= kNoteBytesMax) text += ": " + program;
   }
   std::ranges::replace_if(text, [](char letter) { return static_cast<unsigned char>(letter) < 0x20; }, ' ');
   return is_utf8(text) ? text : fmt::format("pid {}", pid);
