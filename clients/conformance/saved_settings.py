@@ -1,9 +1,11 @@
 """Certificates and passwords as people save them, and as agents renew them."""
 import pathlib
+import time
 
-from scenario import PASSWORD, IsolatedScenario, make_cluster
+from scenario import PASSWORD, IsolatedScenario, make_cluster, wait_until
 
 from harness import cluster
+from harness.calls import metrics
 from harness.proxy import Proxy
 
 FILES = {"cacert": "ca.pem", "cert": "client-tester.pem", "key": "client-tester.key"}
@@ -86,3 +88,68 @@ class Settings(IsolatedScenario):
         for user, line_end in ("app", "\n"), ("app", "\r\n"), ("odd", "\n"):
             driver = self.driver(password=PASSWORD + line_end, user=user, wrapper=["env", "LC_ALL=C"])
             self.assertEqual(driver.answer_to("put")["event"], "stored", (user, line_end, driver.lines[-5:]))
+
+    def wrong_passwords(self):
+        return metrics(self.cluster.servers[0])['conclave_auth_logins_total{outcome="wrong"}']
+
+    def test_a_password_file_is_rotated_under_a_running_client(self):
+        self.own_cluster()
+        self.enable_access_control()
+        link = self.cluster.directory / "password"
+
+        def swap_to(folder, text):
+            link.with_name("next").symlink_to(self.save(folder, {"password": text})["password"])
+            link.with_name("next").replace(link)
+
+        def check_that_it_works(step):
+            self.put(f"queue/{step}", "done")
+            self.put("watched", step)
+            driver.expect("ended", name=f"queue/{step}")
+            wait_until("the task is done", lambda: not self.tasks("queue"))
+            wait_until("the watch goes on", lambda: step in [change["value"] for change in driver.events("change")])
+            self.assertEqual(driver.answer_to("put", name="key")["event"], "stored")
+
+        swap_to("first", f"\ufeff{PASSWORD}\r\n")
+        driver = self.driver(ttl=60, user="app", password_file=link)
+        self.start_everything(driver)
+        driver.answer_to("watch_keys", name="watched")
+        driver.do("watch", name="group")
+        driver.expect("view")
+
+        link.unlink()
+        self.ask("auth/sign_out", name="app")
+        check_that_it_works("missing")
+        swap_to("second", "second password\n")
+        self.ask("auth/sign_out", name="app")
+        check_that_it_works("early")
+        guesses = self.wrong_passwords()
+        self.ask("/v3/auth/user/changepw", name="app", password="second password")
+        check_that_it_works("before")
+        self.assertEqual(self.wrong_passwords(), guesses)
+
+        link.write_text("")
+        self.ask("/v3/auth/user/changepw", name="app", password="third password")
+        wait_until("it is refused", lambda: self.wrong_passwords() > guesses)
+        driver.lock(name="meanwhile")
+        time.sleep(4)  # A client that kept guessing would be refused again after one second and after three.
+        self.assertEqual(self.wrong_passwords(), guesses + 1)
+        link.write_text("third password")
+        check_that_it_works("after")
+        driver.expect("granted", name="meanwhile")
+        self.assertEqual([hold for hold in driver.events("ended") if hold["reason"]] + driver.events("failed"), [])
+        self.assertIn("m", self.members("group"))
+        driver.unlock()
+
+    def test_a_password_file_that_is_wrong_from_the_start(self):
+        self.own_cluster()
+        self.enable_access_control()
+        wrong = self.save("wrong", {"password_file": "a typo"})
+        self.assertEqual(self.driver(password=PASSWORD, **wrong).answer_to("put")["event"], "stored")
+        self.assertEqual(self.driver(user="app", **wrong).answer_to("put")["reason"], "UNAUTHENTICATED")
+        anonymous = self.driver(**wrong)
+        anonymous.answer_to("put")
+        anonymous.wait_for("no user is given")
+        driver = self.driver(user="app", **self.save("lines", {"password_file": "app\nsecret\n"}))
+        self.drivers.remove(driver)
+        self.assertNotEqual(driver.wait(), 0)
+        self.assertIn("on one line", driver.output())

@@ -67,6 +67,9 @@ func Connect(config Config) (*Client, error) {
 	}
 	log := logbuffer.New(options.Logger.Handler())
 	options.Logger = log.Logger()
+	if options.User == "" && (options.Passwords[0] != "" || config.passwordFile() != "") {
+		options.Logger.Warn("Conclave: the password is ignored, because no user is given: set Config.User or CONCLAVE_USER")
+	}
 	c := &Client{cluster: transport.NewCluster(options), log: log, closed: make(chan struct{}), lines: map[string]*line{},
 		slots: map[int]*slot{0: {}}, onRegistered: func(string, string) {}}
 	c.Store = Store{client: c}

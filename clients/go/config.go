@@ -41,6 +41,9 @@ type Config struct {
 	// OnlyGivenEndpoints keeps the client from learning the addresses of the cluster's members, which it otherwise uses
 	// when no endpoint works. CONCLAVE_LEARN_ADDRESSES=off.
 	OnlyGivenEndpoints bool
+	// PasswordFile has the password if Password is empty. Each login reads it again, and a client that has logged in
+	// before and is then refused waits for it to change. CONCLAVE_PASSWORD_FILE.
+	PasswordFile string
 }
 
 func (c Config) setting(given, variable string) string {
@@ -57,8 +60,12 @@ func (c Config) options() (options transport.Options, err error) {
 		checkRange("Timeout", options.Timeout, time.Millisecond, limits.TTLMax)); err != nil {
 		return options, err
 	}
-	if options.User != "" && options.Passwords[0] == "" {
-		return options, invalid("a user needs a password: set Config.Password or CONCLAVE_PASSWORD")
+	if file := c.passwordFile(); options.User != "" && file != "" {
+		if options.PasswordFile, err = transport.FollowPasswordFile(file); err != nil {
+			return options, invalid("cannot read the password: %v", err)
+		}
+	} else if options.User != "" && options.Passwords[0] == "" {
+		return options, invalid("a user needs a password: set Config.Password, Config.PasswordFile, CONCLAVE_PASSWORD or CONCLAVE_PASSWORD_FILE")
 	}
 	switch learning := c.setting("", "LEARN_ADDRESSES"); strings.ToLower(strings.TrimSpace(learning)) {
 	case "", "on", "true", "yes", "1":
@@ -122,6 +129,14 @@ func parseEndpoint(address string, usesTLS bool) (string, error) {
 		return "", invalid("the endpoint %q asks for plain text, but a certificate or another endpoint asks for TLS", address)
 	}
 	return net.JoinHostPort(parsed.Hostname(), port), nil
+}
+
+// passwordFile lets a field win over a variable, and then a password over a file.
+func (c Config) passwordFile() string {
+	if c.Password != "" || c.PasswordFile == "" && c.setting("", "PASSWORD") != "" {
+		return ""
+	}
+	return c.setting(c.PasswordFile, "PASSWORD_FILE")
 }
 
 // passwords drops the line end that a Secret made from a file has. The password may really end with one, however.

@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	if server, err = conclavetest.Launch(); err != nil {
 		log.Fatal(err)
 	}
-	for _, variable := range []string{"CACERT", "CERT", "KEY", "USER", "PASSWORD", "CLUSTER_ID"} {
+	for _, variable := range []string{"CACERT", "CERT", "KEY", "USER", "PASSWORD", "PASSWORD_FILE", "CLUSTER_ID"} {
 		os.Unsetenv("CONCLAVE_" + variable)
 	}
 	os.Setenv("CONCLAVE_ENDPOINTS", server.Endpoint) // for the examples

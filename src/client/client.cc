@@ -14,6 +14,7 @@
 #include "client/session/session_handle.h"
 #include "client/session/unary.h"
 #include "client/session_description.h"
+#include "client/transport/password_file.h"
 #include "conclave/v1/election.pb.h"
 #include "conclave/v1/lock.pb.h"
 #include "conclave/v1/methods.h"
@@ -69,13 +70,17 @@ BootClock::time_point BootClock::now() noexcept {
 
 ClientOptions ClientOptions::from_environment() {
   const std::string name = net::variable_value("CONCLAVE_USER");
+  const std::string secret = net::variable_value("CONCLAVE_PASSWORD");
+  const std::string file = net::variable_value("CONCLAVE_PASSWORD_FILE");
+  if (name.empty() && (!secret.empty() || !file.empty())) warn_of_password_without_user();
   return {.endpoints = net::default_endpoints(),
           .ca = net::variable_value("CONCLAVE_CACERT"),
           .certificate = net::variable_value("CONCLAVE_CERT"),
           .key = net::variable_value("CONCLAVE_KEY"),
           .user = name,
-          .password = name.empty() ? "" : net::variable_value("CONCLAVE_PASSWORD"),
-          .trim_password = true};
+          .password = name.empty() ? "" : secret,
+          .trim_password = true,
+          .password_file = name.empty() || !secret.empty() ? "" : file};
 }
 
 std::expected<Client, Error> Client::open(const ClientOptions& options) {
@@ -89,14 +94,20 @@ std::expected<Client, Error> Client::open(const ClientOptions& options) {
   if (options.request_timeout <= 0ms) {
     return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidOptions, "request_timeout must be positive"});
   }
-  if (options.user.empty() != options.password.empty()) {
+  if (options.user.empty() != (options.password.empty() && options.password_file.empty())) {
     return std::unexpected(
         Error{ErrorKind::kRejected, reason::kInvalidOptions, "user and password must be given together"});
   }
   const auto learns = options.learn_addresses ? *options.learn_addresses : net::default_learn_addresses();
   if (!learns) return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidOptions, learns.error().message});
   if (!options.user.empty()) {
-    const net::Credentials given{options.user, options.password};
+    net::Credentials given{options.user, options.password};
+    if (given.password.empty()) {
+      const auto read = read_password(options.password_file);
+      if (!read) return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidOptions, read.error().message});
+      given.password = *read;
+      given.password_file = path_to_follow(options.password_file);
+    }
     const auto credentials =
         std::make_shared<const net::Credentials>(options.trim_password ? net::trim_password(given) : given);
     for (net::Endpoint& endpoint : *endpoints) endpoint.credentials = credentials;

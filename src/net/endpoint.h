@@ -21,6 +21,7 @@ struct Credentials {
   std::string user;
   std::string password;
   std::string untrimmed_password{};  // tried after `password` is refused; empty unless a line end was dropped
+  std::string password_file{};       // where `password` came from, if it can be read again
 };
 
 // Drops one final line end from the password, which a variable has if it was filled from a file.

@@ -92,12 +92,17 @@ Outcome<> Endpoints::choose_cluster(Duration timeout) {
 Answer Endpoints::call_at(size_t endpoint, std::string_view path, std::string_view request, Duration timeout) {
   bool is_repeated = false;
   const auto attempt = [&](client::Io& io, client::Promise<Answer> promise) {
+    if (!io.calls().may_send()) {
+      is_repeated = false;
+      promise.set_value(Answer{.status = io.calls().password_wait_status(), .message = {}, .endpoint = endpoint});
+      return;
+    }
     io.calls().channel(endpoint).call(
         path, request, timeout,
-        [&io, &is_repeated, endpoint, used_untrimmed = io.calls().uses_untrimmed_password(),
-         promise = std::move(promise)](const net::GrpcStatus& status, ByteView response) mutable {
+        [&io, &is_repeated, endpoint, used = io.calls().password(), promise = std::move(promise)](
+            const net::GrpcStatus& status, ByteView response) mutable {
           io.calls().cluster_choice().on_call_failed(status);
-          is_repeated = io.calls().tries_other_password(status, used_untrimmed);
+          is_repeated = io.calls().tries_other_password(status, used);
           promise.set_value(Answer{.status = status, .message = std::string(response), .endpoint = endpoint});
         });
   };

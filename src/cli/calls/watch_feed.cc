@@ -37,6 +37,8 @@ WatchFeed::~WatchFeed() {
 void WatchFeed::open() {
   client::ClusterChoice& choice = endpoints_.calls().cluster_choice();
   call_.reset();
+  if (!endpoints_.calls().refresh_password()) return reopen_later();
+  used_password_ = endpoints_.calls().password();
   if (choice.is_made()) return identify();
   choice.make(kNever, [this, &choice, alive = std::weak_ptr(alive_)](const net::GrpcStatus& status) {
     if (alive.expired()) return;
@@ -61,7 +63,8 @@ void WatchFeed::identify() {
 }
 
 void WatchFeed::open_stream() {
-  used_untrimmed_password_ = endpoints_.calls().uses_untrimmed_password();
+  if (!endpoints_.calls().may_send()) return reopen_later();
+  used_password_ = endpoints_.calls().password();
   net::Channel& channel = endpoints_.calls().channel(endpoint_index_);
   endpoints_.calls().history_check().within(history_, endpoint_index_, channel, [&] {
     call_ = channel.open(rpc::etcd::watch::kWatch.path,
@@ -77,7 +80,7 @@ void WatchFeed::on_finished(const net::GrpcStatus& status) {
   if (has_ended_ || reopen_timer_ != 0) return;
   probation_ends_at_ = endpoints_.loop().now() + client::kResumedWatchProbation;
   endpoints_.calls().on_failure(endpoint_index_, status, has_served_);
-  if (endpoints_.calls().tries_other_password(status, used_untrimmed_password_)) return reopen_later();
+  if (endpoints_.calls().tries_other_password(status, used_password_)) return reopen_later();
   if (status.reason == reason::kOpsPort && endpoints_.size() == 1) {
     has_ended_ = true;
     return callbacks_.on_failed(endpoints_.failure_from_status({.status = status}));
@@ -129,11 +132,12 @@ void WatchFeed::on_message(ByteView message) {
   // server.
   if (response.canceled()) {
     const net::GrpcStatus status{.reason = std::string(net::reason_of_text(response.cancel_reason()))};
-    if (endpoints_.calls().tries_other_password(status, used_untrimmed_password_)) return reopen_later();
+    if (endpoints_.calls().tries_other_password(status, used_password_)) return reopen_later();
     if (client::is_access_refusal(status)) return failed(kPermission, response.cancel_reason());
     if (response.watch_id() == -1) return failed(kUsage, response.cancel_reason());
     return reopen_later();
   }
+  if (!has_served_) endpoints_.calls().on_password_accepted(used_password_);
   has_served_ = history_.has_begun = true;
   if (endpoints_.loop().now() >= probation_ends_at_) endpoints_.calls().on_success(endpoint_index_);
   // Progress never overtakes an event.

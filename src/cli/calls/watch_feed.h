@@ -45,8 +45,8 @@ class WatchFeed {
   net::TimerId reopen_timer_ = 0;
   net::TimerId progress_timer_ = 0;
   bool has_ended_ = false;
-  bool has_served_ = false;               // the current stream
-  bool used_untrimmed_password_ = false;  // for the current stream
+  bool has_served_ = false;    // the current stream
+  std::string used_password_;  // for the current stream
   Instant probation_ends_at_{};
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };

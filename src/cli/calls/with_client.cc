@@ -28,14 +28,16 @@ client::ClientOptions client_options(const ConnectionFlags& common, Duration req
   const net::TlsFiles tls = tls_files(common);
   const net::Credentials login = common.credentials ? *common.credentials : net::Credentials();
   const bool is_trimmed = !login.untrimmed_password.empty();
+  const std::string& password = is_trimmed ? login.untrimmed_password : login.password;
   return {.endpoints = endpoint_list(common),
           .ca = tls.ca,
           .certificate = tls.certificate,
           .key = tls.key,
           .request_timeout = milliseconds_of(request_timeout),
           .user = login.user,
-          .password = is_trimmed ? login.untrimmed_password : login.password,
-          .trim_password = is_trimmed};
+          .password = login.password_file.empty() ? password : "",
+          .trim_password = is_trimmed,
+          .password_file = login.password_file};
 }
 
 Outcome<client::Client> open_client(const ConnectionFlags& common, Duration request_timeout) {

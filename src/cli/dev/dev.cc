@@ -191,8 +191,9 @@ class DevCommand {
                                             "ETCDCTL_ENDPOINTS=" + cluster_.endpoints()};
     // The user's TLS and login variables are meant for another cluster, and would make the command use TLS with this
     // plaintext one.
-    for (const char* name : {"CONCLAVE_CACERT", "CONCLAVE_CERT", "CONCLAVE_KEY", "CONCLAVE_USER", "CONCLAVE_CLUSTER_ID",
-                             "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY", "ETCDCTL_USER"}) {
+    for (const char* name :
+         {"CONCLAVE_CACERT", "CONCLAVE_CERT", "CONCLAVE_KEY", "CONCLAVE_USER", "CONCLAVE_CLUSTER_ID",
+          "CONCLAVE_PASSWORD_FILE", "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY", "ETCDCTL_USER"}) {
       ::unsetenv(name);  // NOLINT(concurrency-mt-unsafe): no other thread is running
     }
     const std::string& name = arguments_.command.front();

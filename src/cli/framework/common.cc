@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "cli/framework/password.h"
+#include "client/transport/password_file.h"
 #include "text/durations.h"
 #include "text/quantities.h"
 #include "text/quoting.h"
@@ -24,8 +25,8 @@ std::string flag_or_variable(const std::string& typed, const char* variable) {
   return typed.empty() ? net::variable_value(variable) : typed;
 }
 
-Result<std::string> password_of(const std::string& user, const ConnectionFlags& common) {
-  if (!common.password_file.empty()) return read_password_file(common.password_file);
+Result<std::string> password_of(const std::string& user, const std::string& file) {
+  if (!file.empty()) return read_password_file(file);
   if (!take_password_variable().empty()) return take_password_variable();
   if (has_terminal()) return prompt_for_password(fmt::format("Password for {}: ", escape_controls(user)));
   return fail(ErrorCode::kIo, "user '{}' needs a password: give --password-file or set CONCLAVE_PASSWORD", user);
@@ -36,10 +37,17 @@ Result<std::shared_ptr<const net::Credentials>> load_credentials(const Connectio
   if (user.contains(':')) return fail(ErrorCode::kIo, "CONCLAVE_USER takes only a name: {}", kPasswordSourcesHint);
   if (user.empty() && !common.password_file.empty())
     return fail(ErrorCode::kIo, "--password-file is for logging in, and needs --user or CONCLAVE_USER");
-  if (user.empty()) return nullptr;
-  ASSIGN_OR_RETURN(std::string password, password_of(user, common));
+  const std::string file = password_file_of(common);
+  if (user.empty()) {
+    if (!file.empty() || !take_password_variable().empty()) client::warn_of_password_without_user();
+    return nullptr;
+  }
+  ASSIGN_OR_RETURN(std::string password, password_of(user, file));
   // Only the variable can have a line end left.
-  return std::make_shared<const net::Credentials>(net::trim_password({std::move(user), std::move(password)}));
+  return std::make_shared<const net::Credentials>(
+      net::trim_password({.user = std::move(user),
+                          .password = std::move(password),
+                          .password_file = file == "-" ? "" : client::path_to_follow(file)}));
 }
 
 }  // namespace
@@ -85,7 +93,8 @@ void add_connection_flags(const Command& verb, ConnectionFlags& common) {
                     common.user = value;
                   });
   verb.add_string("--password-file", "FILE", common.password_file,
-                  "the password of --user; - is the standard input (default CONCLAVE_PASSWORD, or the terminal)");
+                  "the password of --user; - is the standard input (default CONCLAVE_PASSWORD, "
+                  "CONCLAVE_PASSWORD_FILE, or the terminal)");
   // Declare a hidden --password, which etcdctl has, only to reject it. The error for an unknown flag would print the
   // password.
   verb.add_parsed("--password", "TEXT", "",
@@ -95,6 +104,11 @@ void add_connection_flags(const Command& verb, ConnectionFlags& common) {
 
 std::string user_of(const ConnectionFlags& common) {
   return flag_or_variable(common.user, "CONCLAVE_USER");
+}
+
+std::string password_file_of(const ConnectionFlags& common) {
+  if (!take_password_variable().empty()) return common.password_file;
+  return flag_or_variable(common.password_file, "CONCLAVE_PASSWORD_FILE");
 }
 
 net::TlsFiles tls_files(const ConnectionFlags& common) {

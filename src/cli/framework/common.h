@@ -36,6 +36,8 @@ void add_connection_flags(const Command& verb, ConnectionFlags& common);
 // Flags override CONCLAVE_ENDPOINTS, _CACERT, _CERT, _KEY, _USER and _PASSWORD. An empty variable counts as unset.
 [[nodiscard]] std::string endpoint_list(const ConnectionFlags& common);
 [[nodiscard]] std::string user_of(const ConnectionFlags& common);
+// Returns --password-file, or else CONCLAVE_PASSWORD_FILE unless CONCLAVE_PASSWORD is set.
+[[nodiscard]] std::string password_file_of(const ConnectionFlags& common);
 [[nodiscard]] net::TlsFiles tls_files(const ConnectionFlags& common);
 [[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common);
 // Adds -o and --output, which choose between a table and JSON.

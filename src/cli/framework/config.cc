@@ -118,9 +118,9 @@ std::vector<std::string> misspelt_variables(const Command& verb) {
   constexpr std::string_view kPrefix = "CONCLAVE_";
   // These variables belong to other subcommands, or are set by `conclave lock` for its child.
   std::vector<std::string> known = {
-      "CONCLAVE_CONFIG",     "CONCLAVE_ENDPOINTS", "CONCLAVE_CACERT",         "CONCLAVE_CERT",        "CONCLAVE_KEY",
-      "CONCLAVE_TOKEN",      "CONCLAVE_RESOURCE",  "CONCLAVE_SESSION",        "CONCLAVE_DEADLINE_MS", "CONCLAVE_USER",
-      "CONCLAVE_CLUSTER_ID", "CONCLAVE_PERIOD_MS", "CONCLAVE_LEARN_ADDRESSES"};
+      "CONCLAVE_CONFIG",     "CONCLAVE_ENDPOINTS", "CONCLAVE_CACERT",          "CONCLAVE_CERT",         "CONCLAVE_KEY",
+      "CONCLAVE_TOKEN",      "CONCLAVE_RESOURCE",  "CONCLAVE_SESSION",         "CONCLAVE_DEADLINE_MS",  "CONCLAVE_USER",
+      "CONCLAVE_CLUSTER_ID", "CONCLAVE_PERIOD_MS", "CONCLAVE_LEARN_ADDRESSES", "CONCLAVE_PASSWORD_FILE"};
   for (const FlagState& flag : configurable_flags(verb)) known.push_back(name_in_environment(name_in_file(flag)));
   std::vector<std::string> lines;
   for (char** entry = environ; *entry != nullptr; ++entry) {

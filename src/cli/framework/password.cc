@@ -7,9 +7,10 @@
 #include <cstdlib>
 #include <cstring>
 #include <memory>
-#include <string_view>
+#include <utility>
 
 #include "cli/framework/files.h"
+#include "client/transport/password_file.h"
 
 namespace conclave::cli {
 
@@ -27,15 +28,9 @@ const std::string& take_password_variable() {
 }
 
 Result<std::string> read_password_file(const std::string& path) {
-  constexpr std::string_view kByteOrderMark = "\xef\xbb\xbf";
   const std::string name = path == "-" ? "the standard input" : path;
   ASSIGN_OR_RETURN(std::string text, path == "-" ? read_to_end(*stdin, name) : read_file(path));
-  if (text.starts_with(kByteOrderMark)) text.erase(0, kByteOrderMark.size());
-  while (text.ends_with('\n') || text.ends_with('\r')) text.pop_back();
-  if (text.empty()) return fail(ErrorCode::kIo, "{} contains no password", name);
-  if (text.contains('\0')) return fail(ErrorCode::kIo, "{} must be saved as UTF-8 text", name);
-  if (text.contains('\n')) return fail(ErrorCode::kIo, "{} must contain only the password, on one line", name);
-  return text;
+  return client::parse_password(std::move(text), name);
 }
 
 bool has_terminal() {

@@ -247,6 +247,7 @@ constexpr Definition kVariables[] = {
     {"CONCLAVE_KEY", "the client key, like --key"},
     {"CONCLAVE_USER", "the user to log in as, like --user"},
     {"CONCLAVE_PASSWORD", "that user's password"},
+    {"CONCLAVE_PASSWORD_FILE", "a file with that password, like --password-file"},
     {"CONCLAVE_*", "any flag of conclave start, such as CONCLAVE_CLIENT_LISTEN for --client-listen"},
 };
 

@@ -231,7 +231,9 @@ void SessionStream::on_login(const UnaryCaller::Answer& answer) {
   if (!is_needed_) return;
   // A stream stays authenticated as the user that opened it, so a new auth token needs a new stream.
   if (call_ && !awaits_login_ && auth_token_ == unary_caller_.token()) return;
-  is_login_conclusive_ = !login_refusal_.empty() || (awaits_login_ && !unary_caller_.token().empty());
+  // A rotation may revoke even the new token at once, if `user sign-out` follows `user passwd`.
+  is_login_conclusive_ = !login_refusal_.empty() ||
+                         (awaits_login_ && !unary_caller_.token().empty() && !unary_caller_.has_password_file());
   has_tried_login_ = true;
   is_blameless_ = true;
   is_broken_ = true;

@@ -25,6 +25,7 @@ constexpr Duration kAttemptTimeoutMin = 500ms;
 constexpr Duration kCallBackoffMin = 20ms;
 constexpr Duration kCallBackoffMax = 200ms;
 constexpr Duration kSilenceCheckInterval = 50ms;
+constexpr Duration kPasswordFileInterval = 100ms;
 static_assert(limits::kUploadRateMin == net::kSlowLinkBytesPerSecond);
 
 // Returns whether the error is a final answer, which a retry would not change.
@@ -74,9 +75,9 @@ struct UnaryCaller::Call {
   Duration attempt_timeout{};
   Duration backoff = kCallBackoffMin;
   size_t endpoint = 0;
-  size_t servers_tried = 0;  // the number of servers tried in this round
-  std::string token{};       // sent with the last attempt
-  bool used_untrimmed_password = false;
+  size_t servers_tried = 0;    // the number of servers tried in this round
+  std::string token{};         // sent with the last attempt
+  std::string password{};      // likewise
   bool was_connected = false;  // when the last attempt began
   bool was_refused = false;
   bool has_surveyed = false;  // The endpoints were surveyed for this round.
@@ -100,6 +101,11 @@ UnaryCaller::UnaryCaller(net::Loop& loop, std::vector<net::Endpoint> endpoints)
   for (const net::Endpoint& endpoint : servers_.given()) {
     if (endpoint.credentials) credentials_ = endpoint.credentials;
   }
+  if (!credentials_) return;
+  password_ = credentials_->password;
+  if (credentials_->password_file.empty()) return;
+  password_file_ = std::make_unique<PasswordFile>(credentials_->password_file, password_);
+  password_ = password_file_->choose(Instant{});
 }
 
 UnaryCaller::~UnaryCaller() {
@@ -210,15 +216,28 @@ void UnaryCaller::choose_cluster_for(const std::shared_ptr<Call>& call) {
 }
 
 void UnaryCaller::log_in(size_t endpoint, Duration timeout, AnswerCallback on_result) {
+  const Instant end = loop_.now() + timeout;
+  // Sessions and watches all log in after a rotation. They take turns, so that an old password is only one guess.
+  if (is_trying_password_file_ || !refresh_password()) {
+    loop_.call_at(std::min(end, loop_.now() + kPasswordFileInterval), [this, endpoint, end, old_token = token_,
+                                                                       on_result = std::move(on_result)]() mutable {
+      if (is_shut_down_) return;
+      if (!token_.empty() && token_ != old_token) return on_result({.status = {}, .message = {}, .endpoint = endpoint});
+      if (loop_.now() < end) return log_in(endpoint, end - loop_.now(), std::move(on_result));
+      const auto silence = unavailable_status("the login was not answered", reason::kNoServer);
+      on_result({.status = password_.empty() ? password_wait_status() : silence, .message = {}, .endpoint = endpoint});
+    });
+    return;
+  }
+  is_trying_password_file_ = has_password_file();
   etcd::AuthenticateRequest request;
   request.set_name(credentials_->user);
   request.set_password(password());
   start_call(rpc::etcd::auth::kAuthenticate.path, request.SerializeAsString(), RetryPolicy::kIdempotent, timeout, true,
-             endpoint,
-             [this, end = loop_.now() + timeout, used_untrimmed = uses_untrimmed_password_,
-              on_result = std::move(on_result)](Answer answer) mutable {
+             endpoint, [this, end, used = password_, on_result = std::move(on_result)](Answer answer) mutable {
                if (is_shut_down_) return;
-               if (tries_other_password(answer.status, used_untrimmed))
+               is_trying_password_file_ = false;
+               if (tries_other_password(answer.status, used))
                  return log_in(answer.endpoint, end - loop_.now(), std::move(on_result));
                if (answer.status.ok() || is_wrong_password(answer.status)) was_password_refused_ = !answer.status.ok();
                etcd::AuthenticateResponse response;
@@ -227,6 +246,7 @@ void UnaryCaller::log_in(size_t endpoint, Duration timeout, AnswerCallback on_re
                  answer.status = {};
                } else if (answer.status.ok() && response.ParseFromString(answer.message) && !response.token().empty()) {
                  set_token(response.token());
+                 on_password_accepted(used);
                } else if (answer.status.ok()) {
                  answer.status = {.code = net::grpc_code::kInternal,
                                   .message = "the answer to a login contains no token",
@@ -261,27 +281,49 @@ void UnaryCaller::forget_token(const std::string& refused) {
   if (token_ == refused) set_token({});
 }
 
-const std::string& UnaryCaller::password() const {
-  return uses_untrimmed_password_ ? credentials_->untrimmed_password : credentials_->password;
+void UnaryCaller::set_password(std::string chosen) {
+  password_ = std::move(chosen);
+  if (sends_password_) send_password();
 }
 
 void UnaryCaller::send_password() {
   sends_password_ = true;
-  servers_.set_metadata("authorization", "Basic " + to_base64(credentials_->user + ":" + password()));
+  // A refused password would count as a guess even in a call that needs none.
+  servers_.set_metadata("authorization",
+                        password_.empty() ? "" : "Basic " + to_base64(credentials_->user + ":" + password_));
+}
+
+bool UnaryCaller::refresh_password() {
+  if (!password_file_) return true;
+  set_password(password_file_->choose(loop_.now()));
+  return !password_.empty();
+}
+
+void UnaryCaller::on_password_accepted(const std::string& used) {
+  if (password_file_) password_file_->on_accepted(used);
+}
+
+net::GrpcStatus UnaryCaller::password_wait_status() const {
+  return unavailable_status(
+      fmt::format("the password was refused; waiting for {} to change", credentials_->password_file),
+      reason::kNoServer);
 }
 
 bool UnaryCaller::is_password_refusal(const net::GrpcStatus& status) const {
   return is_wrong_password(status) || (sends_password_ && is_unauthenticated(status));
 }
 
-bool UnaryCaller::tries_other_password(const net::GrpcStatus& status, bool used_untrimmed) {
-  if (!credentials_ || credentials_->untrimmed_password.empty() || !is_password_refusal(status) ||
-      status.reason == reason::kRulesChanged) {
-    return false;
+bool UnaryCaller::tries_other_password(const net::GrpcStatus& status, const std::string& used) {
+  if (!credentials_ || !is_password_refusal(status) || status.reason == reason::kRulesChanged) return false;
+  if (password_file_) {
+    if (!password_file_->waits_after_refusal(used, loop_.now())) return false;
+    if (used == password_) set_password({});
+    return true;
   }
-  uses_untrimmed_password_ = !used_untrimmed;
-  if (sends_password_) send_password();
-  return uses_untrimmed_password_;
+  if (credentials_->untrimmed_password.empty()) return false;
+  const bool was_trimmed = used == credentials_->password;
+  set_password(was_trimmed ? credentials_->untrimmed_password : credentials_->password);
+  return was_trimmed;
 }
 
 template <class Callback>
@@ -354,12 +396,17 @@ void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
   if (!pending_calls_.contains(call)) return;
   const Duration left = std::min(call->end - loop_.now(), call->attempt_timeout);
   if (left <= Duration::zero()) return finish(call, std::move(call->failure));
+  if (!may_send()) {
+    call->failure.status = password_wait_status();
+    loop_.call_at(loop_.now() + std::min(left, kPasswordFileInterval), [this, call] { attempt(call); });
+    return;
+  }
   if (!cluster_choice_.is_made() && !call->has_surveyed) return choose_cluster_for(call);
   if (needs_login() && call->path != rpc::etcd::auth::kAuthenticate.path) return log_in_for(call);
   call->endpoint = servers_.start_at(call->endpoint);
   net::Channel& channel = channel_of(*call);
   call->was_connected = channel.is_connected();
-  call->used_untrimmed_password = uses_untrimmed_password_;
+  call->password = password_;
   if (call->history) return send_within_history(call, left);
   const bool may_lead = channel.is_connected() && call->failure.status.reason != reason::kNoLeader;
   if (call->retry_policy == RetryPolicy::kIdempotent || may_lead) return send_request(call);
@@ -391,6 +438,7 @@ void UnaryCaller::send_within_history(const std::shared_ptr<Call>& call, Duratio
 void UnaryCaller::send_request(const std::shared_ptr<Call>& call) {
   const Duration left = call->end - loop_.now();
   if (left <= Duration::zero()) return finish(call, std::move(call->failure));
+  if (sends_password_ && call->password != password_) return attempt(call);
   call->token = token_;
   call->is_probing = false;
   const auto on_end = [this, call, sent_at = loop_.now(), left](const net::GrpcStatus& status, ByteView response) {
@@ -420,10 +468,14 @@ void UnaryCaller::on_answer(const std::shared_ptr<Call>& call, const net::GrpcSt
     forget_token(call->token);
     return attempt(call);
   }
-  if (sends_password_ && tries_other_password(status, call->used_untrimmed_password)) return attempt(call);
+  if (sends_password_ && tries_other_password(status, call->password)) return attempt(call);
   if (status.ok() || is_final_error(status)) {
     preferred_endpoint_ = call->endpoint;
     if (status.ok()) on_success(call->endpoint);
+    // AuthStatus and some writes succeed even with a wrong password.
+    const bool needs_user =
+        call->retry_policy == RetryPolicy::kIdempotent && call->path != rpc::etcd::auth::kAuthStatus.path;
+    if (status.ok() && sends_password_ && needs_user) on_password_accepted(call->password);
     if (status.ok() && call->history) call->history->has_begun = true;
     return finish(call, std::move(answer));
   }

@@ -14,6 +14,7 @@
 #include "client/core/refusals.h"
 #include "client/transport/cluster_choice.h"
 #include "client/transport/history_check.h"
+#include "client/transport/password_file.h"
 #include "client/transport/server_list.h"
 #include "client/transport/silent_leader_check.h"
 #include "conclave/error.h"
@@ -89,17 +90,26 @@ class UnaryCaller {
   [[nodiscard]] bool was_password_refused() const { return was_password_refused_; }  // by the last login
   // Sends the password with every call instead of logging in.
   void send_password();
-  // A password that has lost its line end is tried with it after a refusal. This tells which form is in use.
-  [[nodiscard]] bool uses_untrimmed_password() const { return uses_untrimmed_password_; }
-  // Returns whether a call that has ended with `status` is to be repeated, because the other form is now in use.
-  [[nodiscard]] bool tries_other_password(const net::GrpcStatus& status, bool used_untrimmed);
+  // A caller of channel() passes the password that it has sent to the next two functions.
+  [[nodiscard]] const std::string& password() const { return password_; }
+  void on_password_accepted(const std::string& used);
+  // Returns whether a call that has ended with `status` is to be repeated with another password. That is the same one
+  // with the line end that it has lost, or the next one of the password file.
+  [[nodiscard]] bool tries_other_password(const net::GrpcStatus& status, const std::string& used);
+  [[nodiscard]] bool has_password_file() const { return password_file_ != nullptr; }
+  // Reads the password file, if there is one. Returns false while the client waits for it to change.
+  [[nodiscard]] bool refresh_password();
+  // Like refresh_password() for a client that sends its password, but keeps one that has not been refused.
+  [[nodiscard]] bool may_send() { return !sends_password_ || !password_.empty() || refresh_password(); }
+  // The temporary error of a call that ends during that wait.
+  [[nodiscard]] net::GrpcStatus password_wait_status() const;
 
  private:
   struct Call;
   void start_call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
                   bool waits_for_server, size_t endpoint, AnswerCallback on_result,
                   std::shared_ptr<History> history = nullptr);
-  [[nodiscard]] const std::string& password() const;
+  void set_password(std::string chosen);
   [[nodiscard]] bool is_password_refusal(const net::GrpcStatus& status) const;
   void set_token(std::string token);
   void on_cluster_chosen();
@@ -126,9 +136,11 @@ class UnaryCaller {
   HistoryCheck history_check_{servers_};
   net::TimerId silence_timer_ = 0;
   std::shared_ptr<const net::Credentials> credentials_;
+  std::unique_ptr<PasswordFile> password_file_;
+  std::string password_;  // empty while the client waits for its password file
   std::string token_;
+  bool is_trying_password_file_ = false;
   bool sends_password_ = false;
-  bool uses_untrimmed_password_ = false;
   bool was_password_refused_ = false;
   bool is_access_control_off_ = false;  // according to the last login
   size_t preferred_endpoint_ = 0;

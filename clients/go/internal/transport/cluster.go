@@ -22,7 +22,8 @@ type Options struct {
 	LearnsAddresses bool
 	TLS             func() *tls.Config // for each new connection; nil for plain text
 	User            string
-	Passwords       []string // The next one is tried if a login is refused.
+	Passwords       []string      // The next one is tried if a login is refused.
+	PasswordFile    *PasswordFile // It replaces Passwords unless it is nil.
 	Pin             ClusterName
 	TTL, Timeout    time.Duration
 	Logger          *slog.Logger

@@ -53,32 +53,67 @@ func (c *Cluster) sharedLogin(ctx context.Context, server *Server) (string, erro
 	return l.token, err
 }
 
-func (c *Cluster) logIn(ctx context.Context, server *Server) error {
+func (c *Cluster) authenticate(ctx context.Context, server *Server, password string) (string, error) {
 	var answer struct{ Token string }
+	body := Encode(map[string]string{"name": c.User, "password": password})
+	err := c.postAs(ctx, server, Call{Path: loginPath, Body: body, Timeout: c.Timeout / 2, GoesAlone: true}, "", &answer)
+	return answer.Token, err
+}
+
+func isUnauthenticated(err error) bool {
+	refusal := AsRefusal(err)
+	return refusal != nil && refusal.Reason == "UNAUTHENTICATED"
+}
+
+func (c *Cluster) tryPasswords(ctx context.Context, server *Server) (token string, err error) {
 	c.login.mu.Lock()
 	first := c.login.password
 	c.login.mu.Unlock()
-	var err error
-	password := first
 	for tried := range c.Passwords {
-		password = (first + tried) % len(c.Passwords)
-		body := Encode(map[string]string{"name": c.User, "password": c.Passwords[password]})
-		err = c.postAs(ctx, server, Call{Path: loginPath, Body: body, Timeout: c.Timeout / 2, GoesAlone: true}, "", &answer)
-		if refusal := AsRefusal(err); refusal == nil || refusal.Reason != "UNAUTHENTICATED" {
+		password := (first + tried) % len(c.Passwords)
+		if token, err = c.authenticate(ctx, server, c.Passwords[password]); err == nil {
+			c.login.mu.Lock()
+			c.login.password = password
+			c.login.mu.Unlock()
+		}
+		if !isUnauthenticated(err) {
 			break
 		}
 	}
+	return token, err
+}
+
+func (c *Cluster) tryPasswordFile(ctx context.Context, server *Server) (string, error) {
+	file := c.PasswordFile
+	for password := file.choose(); password != ""; password = file.choose() {
+		token, err := c.authenticate(ctx, server, password)
+		if err == nil {
+			file.onAccepted(password)
+		}
+		if !isUnauthenticated(err) || !file.waitsAfterRefusal(password) {
+			return token, err
+		}
+	}
+	return "", &NoAnswer{Message: "cannot log in: the password was refused; waiting for " + file.path + " to change", NotSent: true}
+}
+
+func (c *Cluster) logIn(ctx context.Context, server *Server) error {
+	try := c.tryPasswords
+	if c.PasswordFile != nil {
+		try = c.tryPasswordFile
+	}
+	token, err := try(ctx, server)
 	switch refusal := AsRefusal(err); {
 	case MayHaveBeenApplied(err):
 		return &NoAnswer{Message: "cannot log in: " + err.Error() + " (if it timed out: wrong passwords delay logins by up to 30 s)", NotSent: true}
 	case err != nil && (refusal == nil || refusal.Reason != "AUTH_NOT_ENABLED"):
 		return err
-	case strings.ContainsFunc(answer.Token, unicode.IsControl):
+	case strings.ContainsFunc(token, unicode.IsControl):
 		return &NoAnswer{Message: "cannot log in: its token is not fit for a header", NotSent: true}
 	}
 	c.login.mu.Lock()
 	defer c.login.mu.Unlock()
-	c.login.token, c.login.isDue, c.login.password = answer.Token, false, password
+	c.login.token, c.login.isDue = token, false
 	return nil
 }
 
@@ -109,7 +144,7 @@ func (c *Cluster) LogInIfEnabled(ctx context.Context, server *Server) bool {
 		return hasToken
 	}
 	token, err := c.sharedLogin(ctx, server)
-	if refusal := AsRefusal(err); refusal != nil && refusal.Reason == "UNAUTHENTICATED" {
+	if isUnauthenticated(err) {
 		c.Logger.Warn("Conclave: access control was enabled, and the user cannot log in", "user", c.User, "error", err)
 		l.mu.Lock()
 		l.nextTryAt = time.Now().Add(wrongPasswordDelay)

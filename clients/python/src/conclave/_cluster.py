@@ -17,6 +17,7 @@ from ._http import NoAnswer, NotSent, TooSlow, body_of, header_lines
 from ._log import log
 from ._members import Members
 from ._options import Endpoint, Options
+from ._password_file import PasswordFile
 from ._runtime import now, spawn
 from ._wire import Message
 
@@ -46,6 +47,7 @@ class Cluster:
         self._logins: dict[Endpoint, asyncio.Task[str]] = {}
         self._next_probe_at = 0.0
         self._passwords = options.passwords
+        self._password_file = PasswordFile(options.password_file, options.passwords[0]) if options.password_file else None
         dialer = Dialer(options)
         self._choice = ClusterChoice(dialer)
         self._members = Members(dialer, self._choice, lambda: self._token)
@@ -224,7 +226,7 @@ class Cluster:
 
     async def _log_in(self, server: Server) -> str:
         try:
-            token = await self._try_passwords(server)
+            token = await (self._try_file(server, self._password_file) if self._password_file else self._try_passwords(server))
         except NoAnswer as error:
             hint = "" if isinstance(error, NotSent) else " (if it timed out: wrong passwords delay logins by up to 30 s)"
             raise NotSent(f"cannot log in: {error}{hint}") from None
@@ -238,9 +240,8 @@ class Cluster:
     async def _try_passwords(self, server: Server) -> str:
         passwords = self._passwords
         while True:
-            credentials = {"name": self.options.user, "password": passwords[0]}
             try:
-                answer = await self._post(server, "/v3/auth/authenticate", credentials, "", self.options.timeout / 2, is_alone=True)
+                token = await self._authenticate(server, passwords[0])
             except Rejected as error:
                 if error.reason != "UNAUTHENTICATED" or len(passwords) == 1:
                     raise
@@ -248,7 +249,24 @@ class Cluster:
             else:
                 # Each refused password counts as a guess, so later logins use only the right one.
                 self._passwords = passwords[:1]
-                return str(answer.get("token", ""))
+                return token
+
+    async def _try_file(self, server: Server, file: PasswordFile) -> str:
+        while password := file.choose():
+            try:
+                token = await self._authenticate(server, password)
+            except Rejected as error:
+                if error.reason != "UNAUTHENTICATED" or not file.waits_after_refusal(password):
+                    raise
+            else:
+                file.on_accepted(password)
+                return token
+        raise NotSent(f"the password was refused; waiting for {self.options.password_file} to change")
+
+    async def _authenticate(self, server: Server, password: str) -> str:
+        credentials = {"name": self.options.user, "password": password}
+        answer = await self._post(server, "/v3/auth/authenticate", credentials, "", self.options.timeout / 2, is_alone=True)
+        return str(answer.get("token", ""))
 
     def _forget_login(self, endpoint: Endpoint, login: asyncio.Task[str]) -> None:
         if isinstance(login.exception(), Rejected):

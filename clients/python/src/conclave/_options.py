@@ -9,6 +9,8 @@ from typing import NamedTuple, NoReturn, TypedDict
 
 from . import _limits
 from ._errors import Rejected
+from ._log import log
+from ._password_file import read_password
 from ._tls import TlsFiles, UnusableFiles
 from ._wire import checked_seconds
 
@@ -20,13 +22,14 @@ _SWITCH = {"on": True, "true": True, "1": True, "yes": True, "off": False, "fals
 
 
 class Arguments(TypedDict, total=False):
-    """The keyword arguments of connect(). The first seven default to CONCLAVE_CACERT, CONCLAVE_CERT and so on."""
+    """The keyword arguments of connect(). The first eight default to CONCLAVE_CACERT, CONCLAVE_CERT and so on."""
 
     cacert: Path | None
     cert: Path | None
     key: Path | None
     user: str | None
     password: str | None
+    password_file: Path | None  # Each login reads it again, so the password can change while the client runs.
     cluster_id: str | None  # Only servers of this cluster are used. `conclave status` shows the id.
     learn_addresses: bool | None  # When all endpoints fail, the client tries the other members of their cluster.
     ttl: float  # Others get this client's locks this many seconds after it was last heard of.
@@ -64,6 +67,7 @@ class Options:
     user: str
     # A login tries these in order.
     passwords: tuple[str, ...] = field(repr=False)
+    password_file: str
     ttl: float
     timeout: float
     cluster: ClusterName | None
@@ -89,9 +93,7 @@ def read_options(endpoints: Endpoints, arguments: Arguments) -> Options:
     key = _setting(arguments.get("key"), "KEY")
     uses_tls = bool(cacert or cert or key) or any(address.lower().startswith("https://") for address in addresses)
     user = _text_setting(arguments.get("user"), "USER")
-    passwords = _passwords(arguments.get("password"))
-    if user and not passwords:
-        _refuse("a user needs a password: pass password= or set CONCLAVE_PASSWORD")
+    passwords, password_file = _login(user, arguments)
     ttl = checked_seconds("ttl", arguments.get("ttl", 10.0))
     if not _limits.TTL_MIN <= ttl <= _limits.TTL_MAX:
         _refuse(f"ttl is in seconds, from one second to 30 days, not {ttl}")
@@ -107,7 +109,7 @@ def read_options(endpoints: Endpoints, arguments: Arguments) -> Options:
         _refuse(f"cluster_id or CONCLAVE_CLUSTER_ID must be a cluster's id in hexadecimal, as `conclave status` shows it, not {pin!r}")
     return Options(endpoints=tuple(parse_endpoint(address, uses_tls) for address in addresses),
                    tls=_tls_files(cacert, cert, key) if uses_tls else None, user=user, passwords=passwords, ttl=ttl, timeout=timeout,
-                   cluster=cluster, learn_addresses=_learns_addresses(arguments.get("learn_addresses")))
+                   password_file=password_file, cluster=cluster, learn_addresses=_learns_addresses(arguments.get("learn_addresses")))
 
 
 def _refuse(message: str) -> NoReturn:
@@ -124,6 +126,23 @@ def _text_setting(argument: str | None, variable: str) -> str:
     with contextlib.suppress(UnicodeError):
         return os.fsencode(text).decode() if argument is None else text
     return text
+
+
+def _login(user: str, arguments: Arguments) -> tuple[tuple[str, ...], str]:
+    """Returns the passwords, and their file if they have one. An argument wins over a variable, and then a password over a file."""
+    password, file = arguments.get("password"), arguments.get("password_file")
+    passwords = () if file and not password else _passwords(password)
+    path = "" if passwords else _setting(file, "PASSWORD_FILE")
+    if not user:
+        if passwords or path:
+            log.warning("Conclave: the password is ignored, because no user is given: pass user= or set CONCLAVE_USER")
+        return (), ""
+    if not passwords and not path:
+        _refuse("a user needs a password: pass password= or password_file=, or set CONCLAVE_PASSWORD or CONCLAVE_PASSWORD_FILE")
+    try:
+        return ((read_password(path),), os.path.abspath(path)) if path else (passwords, "")
+    except (OSError, ValueError) as error:
+        _refuse(f"cannot read the password: {error}")
 
 
 def _passwords(argument: str | None) -> tuple[str, ...]:

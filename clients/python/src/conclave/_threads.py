@@ -360,7 +360,7 @@ def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client
     """Returns a client, which connects on first use. The endpoints default to CONCLAVE_ENDPOINTS, or else 127.0.0.1:2379.
 
     Others get its locks `ttl` seconds after it was last heard of, and a call that waits for no other client gives up after `timeout`.
-    `cacert`, `cert`, `key`, `user`, `password`, `cluster_id` and `learn_addresses` default to CONCLAVE_CACERT and so on.
+    `cacert`, `cert`, `key`, `user`, `password`, `password_file`, `cluster_id` and `learn_addresses` default to CONCLAVE_CACERT and so on.
     """
     return Client(endpoints, **options)
 

@@ -33,7 +33,8 @@ from ._threads import Client
 
 __all__ = ["Server", "wait_until"]
 
-_NO_ENVIRONMENT: Arguments = {"cacert": "", "cert": "", "key": "", "user": "", "password": "", "cluster_id": "", "learn_addresses": False}
+_NO_ENVIRONMENT: Arguments = {"cacert": "", "cert": "", "key": "", "user": "", "password": "", "password_file": "", "cluster_id": "",
+                              "learn_addresses": False}
 _ASYNC_ADVICE = "in an async test, write `await asyncio.to_thread(wait_until, lambda: conclave_client.get(...))`"
 _T = TypeVar("_T")
 
@@ -155,7 +156,7 @@ class Server:
             stand_in.is_pinned = True
             return stand_ins.setdefault(handle, stand_in)
 
-        variables: dict[str, str | None] = {f"CONCLAVE_{name.upper()}": None for name in (*_NO_ENVIRONMENT, "password_file")}
+        variables: dict[str, str | None] = {f"CONCLAVE_{name.upper()}": None for name in _NO_ENVIRONMENT}
         variables.update(CONCLAVE_ENDPOINTS=self.endpoint, CONCLAVE_LEARN_ADDRESSES="off")
         if program := _find_program("conclave"):
             variables["PATH"] = os.pathsep.join([*os.get_exec_path(), os.path.dirname(program)])

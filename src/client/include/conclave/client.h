@@ -47,8 +47,12 @@ struct ClientOptions {
   std::optional<bool> learn_addresses{};
   // Tries the password without its final line end first. A variable has one if it was filled from a file.
   bool trim_password = false;
+  // Has the password if `password` is empty. Each login reads it again, and a client that has logged in before and is
+  // then refused waits for it to change.
+  std::string password_file{};
 
-  // Returns what the command line would take from CONCLAVE_ENDPOINTS, _CACERT, _CERT, _KEY, _USER and _PASSWORD.
+  // Returns what the command line would take from CONCLAVE_ENDPOINTS, _CACERT, _CERT, _KEY, _USER, _PASSWORD and
+  // _PASSWORD_FILE.
   [[nodiscard]] static ClientOptions from_environment();
 };
 

@@ -1,9 +1,13 @@
 package conclave.client;
 
+import static conclave.client.runtime.Threads.LOG;
+import static java.lang.System.Logger.Level.WARNING;
+
 import conclave.client.runtime.Clock;
 import conclave.client.transport.ClusterName;
 import conclave.client.transport.Endpoint;
 import conclave.client.transport.LastGood;
+import conclave.client.transport.PasswordFile;
 import conclave.client.transport.Pem;
 import conclave.client.transport.Settings;
 import java.nio.file.Path;
@@ -25,6 +29,7 @@ public final class ClientBuilder {
   private SSLContext sslContext;
   private String user;
   private List<String> passwords;
+  private Path passwordFile;
   private boolean isLoginGarbled;
   private String learning;
   private String clusterId;
@@ -50,6 +55,7 @@ public final class ClientBuilder {
     // A Secret that is made from a file has the file's last line end.
     String stripped = password.replaceFirst("\\r?\\n\\z", "");
     passwords = stripped.isEmpty() || stripped.equals(password) ? List.of(password) : List.of(stripped, password);
+    passwordFile = password.isEmpty() ? pathOf(variables.get("CONCLAVE_PASSWORD_FILE")) : null;
     isLoginGarbled = Variables.isGarbled(user) || Variables.isGarbled(password);
     learning = variables.getOrDefault("CONCLAVE_LEARN_ADDRESSES", "");
     clusterId = variables.getOrDefault("CONCLAVE_CLUSTER_ID", "");
@@ -85,7 +91,15 @@ public final class ClientBuilder {
   public ClientBuilder login(String name, String secret) {
     user = Objects.requireNonNull(name);
     passwords = List.of(secret);
+    passwordFile = null;
     isLoginGarbled = false;
+    return this;
+  }
+
+  /** Logs in with the password in this file. Each login reads it again, and a running client that is refused waits for it to change. */
+  public ClientBuilder loginWithPasswordFile(String name, Path file) {
+    login(name, "");
+    passwordFile = Objects.requireNonNull(file);
     return this;
   }
 
@@ -123,8 +137,13 @@ public final class ClientBuilder {
     if (addresses.isEmpty()) {
       throw new IllegalArgumentException("the list of endpoints is empty");
     }
-    if (!user.isEmpty() && passwords.get(0).isEmpty()) {
-      throw new IllegalArgumentException("a user needs a password: use login() of the builder, or set CONCLAVE_PASSWORD");
+    boolean hasPassword = passwordFile != null || !passwords.get(0).isEmpty();
+    if (user.isEmpty() && hasPassword) {
+      LOG.log(WARNING, "Conclave: the password is ignored, because no user is given: set CONCLAVE_USER");
+    }
+    if (!user.isEmpty() && !hasPassword) {
+      throw new IllegalArgumentException(
+          "a user needs a password: use login() of the builder, or set CONCLAVE_PASSWORD or CONCLAVE_PASSWORD_FILE");
     }
     if (!user.isEmpty() && isLoginGarbled) {
       throw new IllegalArgumentException(
@@ -142,7 +161,8 @@ public final class ClientBuilder {
     if (usesTls) {
       tls = sslContext == null ? Pem.context(caCertificate, certificate, key) : LastGood.constant(sslContext);
     }
-    return new Settings(parsed, tls, user, passwords, Clock.seconds(ttl), Clock.seconds(timeout), cluster, learnsAddresses());
+    return new Settings(parsed, tls, user, passwords, Clock.seconds(ttl), Clock.seconds(timeout), cluster, learnsAddresses(),
+        user.isEmpty() || passwordFile == null ? null : new PasswordFile(passwordFile));
   }
 
   private boolean learnsAddresses() {

@@ -104,7 +104,7 @@ public final class Login {
   private String logIn(Endpoint endpoint) throws NoAnswer, InterruptedException {
     boolean isRefused = false;
     try {
-      return keep(authenticate(endpoint));
+      return keep(settings.passwordFile() == null ? tryPasswords(endpoint) : tryFile(endpoint, settings.passwordFile()));
     } catch (NoAnswer error) {
       String hint = error.mayHaveArrived() ? " (if it timed out: wrong passwords delay logins by up to 30 s)" : "";
       throw NoAnswer.notSent("cannot log in: " + error.getMessage() + hint);
@@ -124,14 +124,11 @@ public final class Login {
   }
 
   /** Once a password has worked, no other is tried, because each try counts as a guess. */
-  private String authenticate(Endpoint endpoint) throws NoAnswer, InterruptedException {
+  private String tryPasswords(Endpoint endpoint) throws NoAnswer, InterruptedException {
     for (Iterator<String> untried = passwords.iterator(); ; ) {
       String password = untried.next();
       try {
-        String given = authenticator.authenticate(endpoint, Message.of("name", settings.user(), "password", password)).text("token");
-        if (given.chars().anyMatch(Character::isISOControl)) {
-          throw NoAnswer.notSent("its token cannot be sent in a header");
-        }
+        String given = authenticate(endpoint, password);
         passwords = List.of(password);
         return given;
       } catch (RejectedException refusal) {
@@ -140,6 +137,29 @@ public final class Login {
         }
       }
     }
+  }
+
+  private String tryFile(Endpoint endpoint, PasswordFile file) throws NoAnswer, InterruptedException {
+    for (String password = file.choose(); !password.isEmpty(); password = file.choose()) {
+      try {
+        String given = authenticate(endpoint, password);
+        file.onAccepted(password);
+        return given;
+      } catch (RejectedException refusal) {
+        if (!refusal.reason().equals("UNAUTHENTICATED") || !file.waitsAfterRefusal(password)) {
+          throw refusal;
+        }
+      }
+    }
+    throw NoAnswer.notSent("the password was refused; waiting for " + file.path() + " to change");
+  }
+
+  private String authenticate(Endpoint endpoint, String password) throws NoAnswer, InterruptedException {
+    String given = authenticator.authenticate(endpoint, Message.of("name", settings.user(), "password", password)).text("token");
+    if (given.chars().anyMatch(Character::isISOControl)) {
+      throw NoAnswer.notSent("its token cannot be sent in a header");
+    }
+    return given;
   }
 
   private synchronized String keep(String newToken) {

@@ -6,10 +6,10 @@ import javax.net.ssl.SSLContext;
 
 /**
  * The checked options of a client. Times are seconds. Without TLS or a pinned cluster, those fields are null. The passwords are tried in
- * order.
+ * order, if the password file is null.
  */
 public record Settings(List<Endpoint> endpoints, LastGood<SSLContext> tls, String user, List<String> passwords, double ttl, double timeout,
-    ClusterName cluster, boolean learnsAddresses) {
+    ClusterName cluster, boolean learnsAddresses, PasswordFile passwordFile) {
   /** A server that is silent for this long is given up for the next one. */
   public double attemptTimeout() {
     return Math.min(Math.max(ttl / 3, 0.2), Limits.ATTEMPT_TIMEOUT_MAX);

@@ -65,7 +65,7 @@ class HttpTest {
   private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
   private final Endpoint endpoint = new Endpoint("localhost", listener.getLocalPort(), null);
   private final Threads threads = new Threads();
-  private final Http http = new Http(new Settings(List.of(endpoint), null, "", List.of(""), LONG, LONG, null, false), threads);
+  private final Http http = new Http(new Settings(List.of(endpoint), null, "", List.of(""), LONG, LONG, null, false, null), threads);
   private final List<Peer> peers = new ArrayList<>();
 
   HttpTest() throws IOException {}

@@ -1,0 +1,76 @@
+package conclave.client.transport;
+
+import static conclave.client.runtime.Clock.now;
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.nio.ByteBuffer;
+import java.nio.file.Files;
+import java.nio.file.Path;
+
+/** Chooses the password for each login of a client that takes it from a file. docs/internals/libraries.md explains the rules. */
+public final class PasswordFile {
+  private static final int BYTES_MAX = 65536;
+  /** A refused password is tried again after this many seconds, because an operator may also mend the user instead of the file. */
+  private static final double REFUSED_PAUSE = 60;
+
+  private final Path path;
+  private String lastRead;
+  private String accepted = "";
+  private String refused = "";
+  private double refusedUntil;
+  private boolean hasWorked;
+
+  /** Fails unless the file has a password now. */
+  public PasswordFile(Path path) {
+    this.path = path;
+    try {
+      lastRead = read();
+    } catch (IOException error) {
+      throw new IllegalArgumentException("cannot read a password in UTF-8 from " + path + ": " + error, error);
+    }
+  }
+
+  Path path() {
+    return path;
+  }
+
+  /** Reads the file again. The result is empty if the client must wait for the file to change. */
+  synchronized String choose() {
+    try {
+      // A pipe would block.
+      lastRead = Files.isRegularFile(path) ? read() : lastRead;
+    } catch (IOException ignored) {
+      // The file may be missing or empty while it is replaced.
+    }
+    return lastRead.equals(refused) && now() < refusedUntil ? accepted : lastRead;
+  }
+
+  synchronized void onAccepted(String password) {
+    hasWorked = true;
+    accepted = password;
+    refused = "";
+  }
+
+  /** Returns false if the refusal is final, because no password has worked yet. */
+  synchronized boolean waitsAfterRefusal(String password) {
+    if (hasWorked) {
+      refused = password;
+      refusedUntil = now() + REFUSED_PAUSE;
+      accepted = accepted.equals(password) ? "" : accepted;
+    }
+    return hasWorked;
+  }
+
+  private String read() throws IOException {
+    try (InputStream input = Files.newInputStream(path)) {
+      String text = UTF_8.newDecoder().decode(ByteBuffer.wrap(input.readNBytes(BYTES_MAX))).toString();
+      String line = text.replaceAll("\\A\\x{FEFF}|[\\r\\n]+\\z", "");
+      if (line.isEmpty() || line.contains("\n") || line.contains("\0")) {
+        throw new IOException("it must contain only the password, on one line");
+      }
+      return line;
+    }
+  }
+}
