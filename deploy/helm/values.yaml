@@ -25,6 +25,7 @@ resources:
 
 tls:
   # Two Secrets with tls.crt, tls.key and ca.crt. The defaults are NAME-server-tls and NAME-client-tls.
+  # The second is for the init Job and administrators. Give applications certificates of their own.
   serverSecret: ""
   clientSecret: ""
   certManager:
