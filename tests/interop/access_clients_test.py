@@ -6,13 +6,15 @@ access_clients_test.py [--conclave BINARY] [unittest's arguments]
 import os
 import pathlib
 import subprocess
+import time
 
 import etcd3
 import grpc
 from access_cli import PASSWORDS, AccessCli
 
 from harness import HOST, SKIPPED, go_tools, npm, suite
-from harness.child import running
+from harness.calls import calls_started
+from harness.child import Child, running
 from harness.suite import LIMIT
 from harness.wait import wait_until
 
@@ -66,6 +68,24 @@ class Etcdctl(Client):
                         "user delete app", "auth disable"):
             self.etcdctl("--user", root, *command.split())
         self.etcdctl("put", "k", "v")
+
+    def test_a_watch_and_a_lock_outlast_a_sign_out(self):
+        """etcdctl is a thin shell around etcd's Go client."""
+        self.enable()
+        ttl = 10
+        command = ["etcdctl", "--endpoints", self.server.endpoint, "--dial-timeout=20s", "--user", f"app:{PASSWORDS['app']}"]
+        watcher = self.enterContext(Child([*command, "watch", "orders/news", "--rev=1"]))
+        holder = self.enterContext(Child([*command, "lock", "orders/lock", f"--ttl={ttl}"]))
+        holder.wait_for("orders/lock/")
+        self.root("kv", "put", "orders/news", "before")
+        watcher.wait_for("before")
+        token = self.root("locks", "orders/lock", "-o", "value")
+        self.root("user", "sign-out", "app")
+        wait_until("the watch is opened again", lambda: calls_started(self.server, "Watch", "Watch") > 1)
+        self.root("kv", "put", "orders/news", "afterwards")
+        watcher.wait_for("afterwards")
+        time.sleep(ttl + 2)
+        self.assertEqual(self.root("locks", "orders/lock", "-o", "value"), token)
 
 
 class Python(Client):
