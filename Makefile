@@ -13,7 +13,7 @@ SEED ?= 1
 
 .PHONY: help setup build package server-packages test nightly release-check interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks \
   cold-demo fuzz asan tsan tidy format btrfs plain planted digests differential kubernetes control-plane helm streams links year fencing \
-  frameworks endurance old-age machine pods power-cuts virtual-threads clean
+  frameworks endurance old-age team-manual machine pods power-cuts virtual-threads clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
 define release
@@ -246,6 +246,11 @@ endurance:
 old-age:
 	$(call release,all,conclave stepped_clock)
 	@STEPPED_CLOCK=$(CURDIR)/build/release/tests/oncall/libstepped_clock.so tests/oncall/old_age_test.py
+
+## make team-manual   the commands of docs/use with access control, as two users of one namespace
+team-manual:
+	$(call release,all,conclave)
+	@tests/manual/team_test.py
 
 ## make fencing   the recipes of docs/use/fencing.md on real servers; needs micromamba
 fencing:

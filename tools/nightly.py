@@ -42,7 +42,7 @@ FEW_SERVER_TESTS = ("commands.history", "interop.access.Verbs", "interop.etcdctl
 RELEASE_STEPS = ("tests.seeds", "tests.others", "asan.wal", "asan.raft", "asan.keyspace", "fuzz.wal", "power-cuts", "cold-demo",
                  *(f"planted.{group}" for group in ("raft", "wal", "crash", "node", "layers", "guesses")),
                  *(f"{preset}.{part}" for preset in ("asan", "tsan") for part in (*THREADED_FOLDERS, "real_servers")),
-                 "upgrade", "streams", "links", "kubernetes", "control-plane", "helm", "old-age")
+                 "upgrade", "streams", "links", "kubernetes", "control-plane", "helm", "old-age", "team-manual")
 LOG_LINES_SHOWN = 30
 # A step that is stopped has this long to end its servers, before it is killed.
 STOP_SECONDS = 10
@@ -119,6 +119,7 @@ def all_steps() -> Iterator[Step]:
     yield Step("hostile", "make hostile", ALL_CODE)
     yield Step("endurance", "make endurance", ALL_CODE)
     yield Step("old-age", "make old-age", ALL_CODE)
+    yield Step("team-manual", "make team-manual", (*ALL_CODE, "docs/use/"))
     yield Step("machine", "make machine", ALL_CODE)
     yield Step("power-cuts", "make power-cuts", ALL_CODE)
     yield Step("pods", "make pods", ALL_CODE)
