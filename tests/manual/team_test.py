@@ -36,6 +36,8 @@ def for_a_team(text: str) -> pages.Page:
     for step in page.steps:
         if isinstance(step, pages.Command) and step.text != "echo $?":
             step.text = f"export CONCLAVE_USER={'app' if PROGRAM.match(step.text) else 'oncall'}; {step.text}"
+            if step.text.endswith("conclave schedules"):
+                step.output.append("conclave: showing only what your user may see")
     page.steps[:0] = [pages.Command(0, command, ["..."]) for command in SET_UP]
     return page
 
