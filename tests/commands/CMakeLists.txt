@@ -32,6 +32,7 @@ set_property(TEST commands.causes APPEND PROPERTY ENVIRONMENT EACH_CALL=$<TARGET
 set_tests_properties(commands.causes PROPERTIES PROCESSORS 5)
 commands_test(supervision.sample supervision_test.py Sample)
 commands_test(supervision.whole supervision_test.py Whole)
+conclave_long_tests(commands.secrets)
 conclave_long_tests(commands.causes commands.teams commands.move.whole commands.workers.many commands.controls.five_machines commands.supervision.whole)
 # The source is Debian's etcd 3.4, or a current one that tools/etcd builds. The test is skipped if that is not there.
 foreach(etcd debian current)

@@ -45,6 +45,8 @@ class Secrets(shell.Shell):
         for watcher in watchers[:3]:
             watcher.wait_for("before")
         wait_until("the history is followed", lambda: self.conclave("lock", "a/before", "--", "true") or "a/before" in watchers[3].output())
+        status = self.start("status", "--watch", "--timeout", "60s")
+        status.wait_for("quorum")
         sessions = set(self.conclave("sessions", "-o", "value").split())
 
         (self.directory / "next").write_text("the second password\r\n")
@@ -59,7 +61,7 @@ class Secrets(shell.Shell):
             watcher.wait_for("afterwards")
         holders[3].wait_for("began", 2)
         self.assertLessEqual(sessions, set(self.conclave("sessions", "-o", "value").split()))
-        for holder in holders:
+        for holder in *holders, status:
             self.assertIsNone(holder.process.poll(), holder.output())
         holders[0].stop()
         waiter.wait_for("began")

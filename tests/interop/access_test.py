@@ -69,7 +69,8 @@ class Verbs(AccessCli):
     def test_workers_end_when_their_user_is_deleted(self):
         self.enable()
         self.app("pool", "create", "orders/p", "--shards", "1")
-        workers = [self.start(*self.login("app"), *verb.split(), "--ttl", "6s", "--", "sleep", "600")
+        # With a password file, they would wait for it to change.
+        workers = [self.start("--user", "app", *verb.split(), "--ttl", "6s", "--", "sleep", "600", CONCLAVE_PASSWORD=PASSWORDS["app"])
                    for verb in ("pool serve orders/p", "queue work orders/q")]
         for worker in workers:
             self.assertRegex(worker.stderr.readline(), "serving|taking")

@@ -103,7 +103,11 @@ Answer Endpoints::call_at(size_t endpoint, std::string_view path, std::string_vi
             const net::GrpcStatus& status, ByteView response) mutable {
           io.calls().cluster_choice().on_call_failed(status);
           is_repeated = io.calls().tries_other_password(status, used);
-          promise.set_value(Answer{.status = status, .message = std::string(response), .endpoint = endpoint});
+          if (status.ok()) io.calls().on_password_accepted(used);
+          const bool waits = is_repeated && io.calls().has_password_file();
+          promise.set_value(Answer{.status = waits ? io.calls().password_wait_status() : status,
+                                   .message = std::string(response),
+                                   .endpoint = endpoint});
         });
   };
   // The results always have a value, because the client outlives its calls.
