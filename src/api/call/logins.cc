@@ -8,7 +8,6 @@
 namespace conclave::api {
 namespace {
 
-
 // Limits wrong passwords to 15 per second, even if the hashes are cheap to verify.
 constexpr Duration kGuessInterval = Duration(std::chrono::seconds(1)) / 15;
 constexpr Duration kInitialPenaltyDelay = std::chrono::seconds(1);
@@ -191,7 +190,9 @@ void Logins::finish(std::list<Attempt>::iterator attempt, const std::string& has
   is_hashing_ = false;
   if (hash.empty()) {
     Penalty& penalty = penalty_of(done.source);
-    penalty.delay = std::clamp(2 * penalty.delay, kInitialPenaltyDelay, kPenaltyDelayMax);
+    // After a rotation, the clients of one host each try the old password, and the new one must not wait behind that.
+    if (std::exchange(penalty.last_guess, done.fingerprint) != done.fingerprint)
+      penalty.delay = std::clamp(2 * penalty.delay, kInitialPenaltyDelay, kPenaltyDelayMax);
     penalty.blocked_until = context_.now() + penalty.delay;
     next_attempt_at_ += kGuessInterval;
   } else if (!done.fingerprint.empty()) {

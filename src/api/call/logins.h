@@ -60,6 +60,7 @@ class Logins final : public TimerTarget {
   struct Penalty {
     Duration delay{};
     Instant blocked_until{};
+    std::string last_guess;  // its fingerprint
   };
   struct CachedLogin {
     std::string fingerprint;

@@ -35,8 +35,10 @@ class LoginsTest : public testing::AccessFixture {
 
 TEST_F(LoginsTest, TheDelayAfterAWrongPasswordDoublesUpToThirtySeconds) {
   EXPECT_EQ(authenticate("ann", "guess")->outcome(), kWrongPasswordError);
-  for (const auto delay : {1s, 2s, 4s, 8s, 16s, 30s, 30s}) {
-    const auto guess = authenticate("ann", "guess");
+  int round = 0;
+  for (const auto delay : {1s, 1s, 1s, 2s, 4s, 8s, 16s, 30s, 30s}) {
+    // The first two only repeat that password.
+    const auto guess = authenticate("ann", ++round <= 2 ? "guess" : fmt::format("guess {}", round));
     cluster_.advance(delay - 100ms);
     EXPECT_EQ(guess->outcome(), "open");
     cluster_.advance(100ms);

@@ -213,7 +213,7 @@ bool user_flag_names_victim(const ConnectionFlags& common) {
   ConnectionFlags without_flag = common;
   without_flag.user.clear();
   const std::string login = user_of(without_flag);
-  return login.empty() ? common.password_file.empty() && take_password_variable().empty() : login != common.user;
+  return login.empty() ? password_file_of(common).empty() && take_password_variable().empty() : login != common.user;
 }
 
 // The successor may have left while the last leader was waited for.
