@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Fresh seeds for a while: runs the simulator's suites over seeds nobody has run, and sums up in docs/internals/soak.md.
+"""Fresh seeds for a while: runs the simulator's suites over seeds nobody has run, and sums up in .ci/soak.md.
 
 The suites share the time in turns, and the seeds of each begin where its sum ends. A failing seed is printed with its
 command and belongs in sim/corpus with its fix. Its suite gets no more turns, and the soak exits with 1.
@@ -16,7 +16,7 @@ import sys
 import time
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-TABLE = ROOT / "docs" / "internals" / "soak.md"
+TABLE = ROOT / ".ci" / "soak.md"
 # This suite has a bug on purpose, to show that the simulator can fail.
 MUST_FAIL = "canary"
 # Longer turns waste less time on waiting for their slowest seed; shorter ones lose less when they are interrupted.
