@@ -3,7 +3,7 @@
 cronsim_test.py PROGRAM [EXPRESSIONS]
 
 Where the two differ, a third and very plain reading of Debian's rules decides: it walks through every minute. The test
-passes only if that agrees with us, and the difference is of a kind that docs/internals/coordination.md lists.
+passes only if that agrees with us, and the difference is of a kind that docs/internals/schedules.md lists.
 """
 import collections
 import datetime
