@@ -76,6 +76,15 @@ TEST_F(TeamSessionsTest, AColleaguesBreakWaitsForTheExpiry) {
   EXPECT_FALSE(exists("a/lock/5"));
 }
 
+TEST_F(TeamSessionsTest, ABreakMayBeRetriedAfterASignOut) {
+  grant("bob", "a");
+  const auto breaking = bob_breaks(hold("ann", 5, "a/lock"));
+  call_expecting_ok("root", kAuthSignOut, "name: 'bob'");
+  renew_for(130s);
+  EXPECT_TRUE(breaking->outcome().starts_with("14 NO_QUORUM")) << breaking->outcome();
+  EXPECT_TRUE(exists("a/lock/5"));
+}
+
 TEST_F(TeamSessionsTest, TheRightToTheNameOnlyAsks) {
   grant("bob", "a/lock");
   const int64_t token = hold("ann", 5, "a/lock");

@@ -112,6 +112,9 @@ void BreakCall::follow_claim(const OwnedClaim& claim) {
     if (request_.dry_run()) return answer(outcome_.SerializeAsString());
     return host().set_timer(host().now() + kBreakPollInterval);
   }
+  // The caller may have been signed out during the wait. It has lost no right, and a retry logs in again.
+  if (host().check_caller().require_user().error() == keyspace::ErrorId::kInvalidAuthToken)
+    return fail(native_error(retryable_refusal_of(keyspace::ErrorId::kInvalidAuthToken)));
   CommandBuilder command;
   command.if_create_revision(claim.key, claim.create).if_attached_to_lease(claim.key, claim.lease);
   if (!add_successor(command)) return;
