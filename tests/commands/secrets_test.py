@@ -66,6 +66,15 @@ class Secrets(shell.Shell):
         holders[0].stop()
         waiter.wait_for("began")
 
+    def test_a_waiting_take_survives_a_rotation(self):
+        self.enable()
+        take = self.start("queue", "take", "a/q", "--wait", "2m", "--timeout", "60s")
+        wait_until("it waits", lambda: self.conclave("sessions", "-o", "value"))
+        (self.directory / "app").write_text("the second password\n")
+        self.conclave("user", "passwd", "app", "--new-password-file", "app", *ROOT)
+        self.conclave("queue", "put", "a/q", "afterwards", *ROOT)
+        take.wait_for("afterwards")
+
     def test_a_wrong_first_password_fails(self):
         self.enable()
         # Each has a user of its own, so that it does not wait for the others' penalties.

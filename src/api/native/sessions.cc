@@ -222,7 +222,8 @@ class OperationCall final : public SessionCall {
     // Skip the interim response of a Join that is waiting.
     if (!is_own_response(response) || response.joined().waits()) return;
     // A Take may have waited for hours. If its client can log in again, the retry gets the same tasks.
-    if (request().has_take() && is_login_revoked()) return fail(native_error(coordination::kUnknownOutcome));
+    if (!response.tasks_taken().tasks().empty() && is_login_revoked())
+      return fail(native_error(coordination::kUnknownOutcome));
     const protobuf::Reflection& reflection = *response.GetReflection();
     const protobuf::FieldDescriptor* const what =
         reflection.GetOneofFieldDescriptor(response, response.GetDescriptor()->FindOneofByName("what"));

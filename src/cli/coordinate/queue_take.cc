@@ -114,13 +114,17 @@ Outcome<v1::TasksTaken> open_and_take(const Arguments& arguments, Endpoints& end
   open.set_secret(receipt.secret);
   open.set_ttl_ms(milliseconds_of(arguments.hold).count());
   open.set_description(client::describe_own_session("conclave queue take"));
-  RETURN_IF_ERROR(endpoints.write(rpc::sessions::kOpen, open));
+  // As an idempotent call, this also proves the password, so that its file is followed from now on.
+  RETURN_IF_ERROR(endpoints.ask(rpc::sessions::kOpen, open, RetryPolicy::kIdempotent, endpoints.timeout()));
   v1::TakeRequest request;
   *request.mutable_identity() = identity_of(receipt, 1);
   request.mutable_take()->mutable_queues()->Assign(arguments.queues.begin(), arguments.queues.end());
   request.mutable_take()->set_worker(arguments.worker);
   request.mutable_take()->set_up_to_ms(static_cast<uint64_t>(std::max<int64_t>(milliseconds_of(wait).count(), 1)));
   auto taken = endpoints.write(rpc::queues::kTake, request, wait);
+  // This is the answer after a sign-out or a new password. The same sequence number gets the same task.
+  if (!taken && taken.error().reason == reason::kUnknownOutcome)
+    taken = endpoints.write(rpc::queues::kTake, request, wait);
   if (!taken) close_session(endpoints, receipt);
   return taken;
 }
