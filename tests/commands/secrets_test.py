@@ -52,6 +52,7 @@ class Secrets(shell.Shell):
         (self.directory / "next").write_text("the second password\r\n")
         self.conclave("user", "passwd", "app", "--new-password-file", "next", *ROOT)
         wait_until("one is refused", lambda: metrics(self.server)['conclave_auth_logins_total{outcome="wrong"}'])
+        watchers[0].wait_for("the password was refused")
         (self.directory / "next").replace(self.directory / "app")
 
         self.start("group", "join", "a/news", "afterwards", *ROOT)

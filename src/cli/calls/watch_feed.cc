@@ -37,7 +37,11 @@ WatchFeed::~WatchFeed() {
 void WatchFeed::open() {
   client::ClusterChoice& choice = endpoints_.calls().cluster_choice();
   call_.reset();
-  if (!endpoints_.calls().refresh_password()) return reopen_later();
+  if (!endpoints_.calls().refresh_password()) {
+    if (!used_password_.empty()) print_progress(endpoints_.calls().password_wait_status().message);
+    used_password_.clear();
+    return reopen_later();
+  }
   used_password_ = endpoints_.calls().password();
   if (choice.is_made()) return identify();
   choice.make(kNever, [this, &choice, alive = std::weak_ptr(alive_)](const net::GrpcStatus& status) {
