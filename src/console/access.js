@@ -110,3 +110,8 @@ export function mayChange(name) {
 export function mayUseSession({ user = '' }) {
 	return isRoot() || !seesAll() || (Boolean(user) && atob(user) === toBytes(account.user));
 }
+
+/** A monitor who belongs to a team may end its sessions too. Only the server knows which those are. @param {Session} session */
+export function mayEndSession(session) {
+	return mayUseSession(session) || access.namespaces.some(({ name }) => account.rights?.permissions?.some(({ role }) => role === name));
+}

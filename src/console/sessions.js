@@ -1,5 +1,5 @@
 // Sessions: the live clients, and everything that ends with each.
-import { mayUseSession, seesAll } from './access.js';
+import { mayEndSession, mayUseSession, seesAll } from './access.js';
 import { actionButton, ask, textField } from './actions.js';
 import { addressOf } from './address.js';
 import { ApiError, call, read, settings, unlessRefused } from './api.js';
@@ -92,7 +92,7 @@ async function sessionDetail(name) {
 	const session = await read('/v1/session/describe', { session: id });
 	if (session instanceof ApiError) return detailPanel(name, await missingSession(id, session));
 	const { rows, isPartial } = await readHoldings(session, await poolsFor([session]));
-	const mayEnd = mayUseSession(session);
+	const mayEnd = mayEndSession(session);
 	return detailPanel(session.description || name,
 		facts({
 			Id: h('code', hex(id)),
