@@ -1,6 +1,8 @@
 // Decides whether this server may keep voting under its stored identity. At startup it exchanges Hello messages with
-// a quorum to prove that its disk was not rolled back. A server that has lost data takes a new identity instead.
+// the voters to prove that its disk was not rolled back. A server that has lost data takes a new identity instead.
 // docs/internals/raft.md gives the safety argument.
+#include <algorithm>
+
 #include "base/mark.h"
 #include "raft/raft.h"
 
@@ -19,17 +21,22 @@ void Raft::send_hellos() {
   }
   if (!identity_proven_ && !peers_.empty()) {
     hello_deadline_ = context_.now + options_.heartbeat_interval;
+    if (late_hellos_due_at_ > context_.now) hello_deadline_ = std::min(hello_deadline_, late_hellos_due_at_);
   }
+}
+
+void Raft::answer_hello(NodeId to, BootNumber boot) {
+  Hello answer{.last = log_.last(), .answer = true};
+  // Tell the sender how much it is known to have stored durably before its current boot.
+  if (const Peer* peer = peers_.find_peer(to))
+    answer.watermark = peer->watermark.boot < boot ? peer->watermark : peer->earlier_boot_watermark;
+  send(to, answer);
 }
 
 void Raft::handle(const Header& header, const Hello& hello) {
   Peer* peer = peers_.find_peer(header.from);
   if (!hello.answer) {
-    Hello answer{.last = log_.last(), .answer = true};
-    // Tell the sender how much it is known to have stored durably before its current boot.
-    if (peer != nullptr)
-      answer.watermark = peer->watermark.boot < header.boot ? peer->watermark : peer->earlier_boot_watermark;
-    send(header.from, answer);
+    answer_hello(header.from, header.boot);
     if (role_ == Role::kLeader && peer != nullptr) send_appends(*peer);
     return;
   }
@@ -55,11 +62,21 @@ void Raft::handle(const Header& header, const Hello& hello) {
 void Raft::check_identity_proven() {
   if (identity_proven_) return;
   // An identity created in this boot cannot have lost anything.
-  identity_proven_ = vote_.incarnation.value() == options_.boot.value() ||
-                     has_quorum(state_.membership(), [&](NodeId id, Incarnation) {
-                       return id == options_.self || peers_.find_peer(id)->hello_answered;
-                     });
-  if (!identity_proven_) return;
+  if (vote_.incarnation.value() != options_.boot.value()) {
+    const auto has_answered = [&](NodeId id) { return id == options_.self || peers_.find_peer(id)->hello_answered; };
+    const Membership& membership = state_.membership();
+    if (!has_quorum(membership, [&](NodeId id, Incarnation) { return has_answered(id); })) return;
+    // The slowest voter may be the only one that knows of a rollback. Its time counts from the quorum's answers,
+    // because a pause or a network that comes up late would use up a time that counts from the start.
+    late_hellos_due_at_ = std::min(late_hellos_due_at_, context_.now + leader_timeout_);
+    const auto is_awaited = [&](const Member& member) {
+      const bool votes =
+          member.role == MemberRole::kVoter || (membership.is_joint() && member.old_role == MemberRole::kVoter);
+      return votes && !has_answered(member.id);
+    };
+    if (context_.now < late_hellos_due_at_ && std::ranges::any_of(membership.members(), is_awaited)) return;
+  }
+  identity_proven_ = true;
   hello_deadline_ = kNever;
   on_identity_proven();
 }

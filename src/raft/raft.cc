@@ -126,7 +126,10 @@ void Raft::on(const Tick&) {
     tick_heartbeat();
     return;
   }
-  if (hello_deadline_ <= context_.now) send_hellos();
+  if (hello_deadline_ <= context_.now) {
+    check_identity_proven();
+    send_hellos();
+  }
   tick_election();
 }
 
@@ -159,6 +162,8 @@ void Raft::on(const LinkUp& input) {
   Peer* peer = peers_.find_peer(input.peer);
   if (peer == nullptr) return;
   peer->link_broken = false;
+  // A starting peer's link is up before the one back to it, so the answer that it waits for was probably lost.
+  if (peer->boot.value() != 0 && !peer->identity_proven) answer_hello(peer->id, peer->boot);
   if (role_ == Role::kLeader) {
     peer->probe_sent = false;
     peer->chunk_in_flight = false;

@@ -55,6 +55,7 @@ class Raft {
   // Takes time proportional to the number of members. Hot paths should use the accessors below.
   [[nodiscard]] Status status() const;
   [[nodiscard]] Role role() const { return role_; }
+  [[nodiscard]] StateCertainty certainty() const { return certainty_; }
   [[nodiscard]] Term term() const { return state_.vote().term; }
   [[nodiscard]] NodeId leader() const { return leader_; }
   [[nodiscard]] LogIndex commit() const { return state_.commit(); }
@@ -122,8 +123,10 @@ class Raft {
   // Takes a new identity if recovery found the stored state missing or damaged.
   void replace_identity_if_uncertain();
   void send_hellos();
+  void answer_hello(NodeId to, BootNumber boot);
   void handle(const Header& header, const Hello& hello);
-  // Marks the identity as proven if it is new or if a quorum has replied to Hello.
+  // Marks the identity as proven if it is new, or if a quorum has replied to Hello and the other voters have had time
+  // to.
   void check_identity_proven();
   void on_peers_changed();
   // Continues under a new incarnation, because this server may have forgotten votes or entries. The new incarnation is
@@ -331,6 +334,7 @@ class Raft {
   Position recovered_last_position_;
   bool identity_proven_ = false;
   Instant hello_deadline_ = kNever;
+  Instant late_hellos_due_at_ = kNever;  // set once a quorum has replied
 
   // Elections.
   Role role_ = Role::kFollower;

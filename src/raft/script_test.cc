@@ -239,6 +239,8 @@ class Script {
       EXPECT_EQ(to_string(status.certainty).find(words[3]) != std::string::npos, true) << text;
     } else if (what == "quorum-lost") {
       EXPECT_EQ(status.quorum_lost, words[3] == "yes") << text;
+    } else if (what == "proven") {
+      EXPECT_EQ(status.identity_proven, words[3] == "yes") << text;
     } else if (what == "members") {
       std::string expected;
       for (size_t i = 3; i < words.size(); ++i) expected += (i > 3 ? " " : "") + words[i];

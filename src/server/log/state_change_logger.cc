@@ -77,6 +77,11 @@ void StateChangeLogger::poll(Instant now, const node::Replica& replica, const ra
   log_leader_change(role, replica.raft().options().self);
   log_alarm_changes(alarms);
   log_upkeep(replica);
+  if (replica.raft().certainty() == StateCertainty::kRolledBack && !std::exchange(has_logged_rollback_, true)) {
+    log_warning("data_rolled_back",
+                "the data directory is older than what this server has acknowledged, so it does not vote until a "
+                "leader re-admits it. If it has run on another directory meanwhile, keep that one");
+  }
   const uint64_t installed = replica.counters().snapshots_installed;
   if (std::exchange(snapshots_installed_, installed) != installed) {
     log_info("snapshot_installed", "installed a snapshot from another server",
