@@ -9,21 +9,10 @@
 
 #include "env/disk.h"
 #include "wal/manifest.h"
+#include "wal/reading.h"
 #include "wal/replay.h"
 
 namespace conclave::wal {
-
-struct InspectedSegment {
-  ManifestSegment manifest_entry;
-  bool file_missing = false;
-  uint64_t end_sector = 0;
-  uint64_t batches = 0;
-  uint64_t idle_marks = 0;
-  uint64_t records = 0;
-  uint64_t damaged_batches = 0;
-  uint64_t gaps = 0;
-  TailVerdict tail = TailVerdict::kClean;
-};
 
 struct InspectedGroup {
   GroupState state;
@@ -49,7 +38,8 @@ struct LogInspection {
 // An inspection together with the state that Log::open() would recover.
 struct LogContent {
   LogInspection inspection;
-  std::vector<RecoveredState> groups;  // sorted by id
+  Recovery recovery;
+  Status access;  // see LogReading
 };
 // `snapshots` has the same meaning as LogOptions::snapshots.
 [[nodiscard]] Result<LogContent> read_log(env::Disk& disk, std::span<const IntactSnapshot> snapshots);

@@ -23,6 +23,7 @@
 #include "wal/entry_index.h"
 #include "wal/group_state.h"
 #include "wal/manifest.h"
+#include "wal/reading.h"
 #include "wal/replay.h"
 #include "wal/segment_maker.h"
 #include "wal/segment_size.h"
@@ -31,7 +32,6 @@
 namespace conclave::wal {
 
 class Log;
-struct Recovery;
 
 inline constexpr uint32_t kReserveSegments = 2;
 
@@ -53,21 +53,6 @@ struct LogOptions {
   // If set, this is called when the log has been read and before anything is written. It may take Recovery::groups. An
   // error ends open(), and leaves every file as it was.
   std::function<Status(const Log& log, Recovery& recovery)> before_writing;
-};
-
-struct Recovery {
-  bool created = false;                 // no log existed, so this server may vote only if it is founding a cluster
-  bool may_have_lost_groups = false;    // whole groups may have been lost; treat an unlisted group as kVoteUncertain
-  std::vector<RecoveredState> groups;   // sorted by id
-  std::vector<Hole> holes;              // sorted by group and index
-  std::vector<DamageFinding> findings;  // human-readable descriptions of damage
-  std::string read_error;               // names the last file that was absent or could not be read, with the error
-  bool had_torn_tail = false;           // an incomplete final write was discarded
-  uint64_t segments = 0;
-  uint64_t batches = 0;
-  uint64_t records = 0;
-  uint64_t bytes = 0;
-  std::string write_path;  // describes the chosen write path, for logging
 };
 
 struct Space {
@@ -155,7 +140,6 @@ class Log {
 
   // Recovery, defined in open.cc.
   Status recover(Recovery& recovery);
-  Status find_spare_segments(bool& manifest_lost, uint64_t& highest_number, std::vector<std::string>& leftovers);
   Status start_empty(Recovery& recovery);
   Status begin_after_recovery(Replay& replay, const ScanResult& newest);
 

@@ -18,39 +18,6 @@
 namespace conclave::wal {
 namespace {
 
-// A summary of a segment file's first block, which shows when the file was last used.
-struct FirstBlockSummary {
-  uint64_t highest_number = 0;  // the highest batch number in any intact sector
-  int newer_sector_count = 0;   // the number of intact sectors with a batch number of at least `newer`
-};
-Result<FirstBlockSummary> examine_first_block(env::File& file, uint32_t seed, uint64_t newer) {
-  SegmentImage image;
-  RETURN_IF_ERROR(image.attach(file, kBlockBytes));
-  FirstBlockSummary found;
-  for (uint32_t sector_index = 0; sector_index < image.sectors(); ++sector_index) {
-    const char* sector = image.sector(sector_index);
-    uint64_t number = 0;
-    // Accept any slot number, because files may have been swapped.
-    if (sector == nullptr ||
-        !is_intact_sector(sector, seed, load_le<uint32_t>(sector + kSlotOffset), sector_index, number))
-      continue;
-    found.highest_number = std::max(found.highest_number, number);
-    if (number >= newer) ++found.newer_sector_count;
-  }
-  RETURN_IF_ERROR(image.status());
-  return found;
-}
-
-SegmentScanPlan scan_plan_for(const Manifest& manifest, const ManifestSegment& segment, uint32_t seed) {
-  return {.segment_identity = {.seed = seed,
-                               .slot = segment.slot,
-                               .first_batch_number = segment.first_batch_number,
-                               .end_batch_number = segment.first_batch_number + manifest.batches_per_segment()},
-          .sequence = segment.sequence,
-          .sealed = segment.sealed,
-          .end_sector = segment.end_sector};
-}
-
 // Syncs the manifests, the directory and the newest segment before recovery relies on them. If the previous process was
 // killed between a write and its sync, a batch may exist only in the page cache. Sealing the segment and then losing
 // power would leave a manifest that refers to a batch that is not on disk.
@@ -61,39 +28,6 @@ Status sync_recovered_files(env::Disk& disk, const Manifest& manifest, ManifestO
   if (newest) return (*newest)->sync();
   if (newest.error().code == ErrorCode::kNotFound || newest.error().code == ErrorCode::kUnreadable) return {};
   return std::unexpected(newest.error());
-}
-
-Status scan_all_segments(env::Disk& disk, const Manifest& manifest, uint32_t seed, Replay& replay, ScanResult& newest,
-                         Recovery& recovery) {
-  SegmentImage image;
-  for (const ManifestSegment& segment : manifest.segments) {
-    const SegmentScanPlan plan = scan_plan_for(manifest, segment, seed);
-    replay.begin_segment(plan, segment.uncertain_groups, segment.all_groups_uncertain);
-    ++recovery.segments;
-    auto file = disk.open(segment_path(segment.slot), {});
-    if (file) {
-      const uint64_t bytes = segment.sealed ? uint64_t{segment.end_sector} * kSectorBytes : manifest.segment_bytes;
-      RETURN_IF_ERROR(image.attach(**file, bytes));
-    } else if (file.error().code == ErrorCode::kNotFound || file.error().code == ErrorCode::kUnreadable) {
-      REACHED(wal_segment_missing);
-      image.attach_missing();
-      recovery.read_error = file.error().message;
-      recovery.findings.push_back(
-          {.sequence = segment.sequence, .slot = segment.slot, .what = "the segment's file is missing"});
-    } else {
-      return std::unexpected(std::move(file).error());
-    }
-    ASSIGN_OR_RETURN(newest, scan_segment(image, plan, replay));
-    if (!image.read_error().empty()) recovery.read_error = image.read_error();
-    recovery.bytes += uint64_t{newest.end_sector} * kSectorBytes;
-    // The newest segment was created at full size. If the file is shorter now, batches may have been lost.
-    if (!segment.sealed && uint64_t{image.sectors()} * kSectorBytes < manifest.segment_bytes &&
-        newest.end_sector >= image.sectors()) {
-      REACHED(wal_newest_segment_cut);
-      newest.tail = TailVerdict::kUncertainUnreadable;
-    }
-  }
-  return {};
 }
 
 }  // namespace
@@ -115,7 +49,7 @@ Result<Log::Opened> Log::open(env::Disk& disk, LogOptions options) {
 
 Status Log::discard(env::Disk& disk) {
   ASSIGN_OR_RETURN(const auto lock, disk.lock());
-  auto names = disk.list(kLogDirectory);
+  auto names = list_log_files(disk);
   if (!names) {
     if (names.error().code == ErrorCode::kNotFound) return {};
     return std::unexpected(std::move(names).error());
@@ -147,80 +81,32 @@ Status Log::recover(Recovery& recovery) {
                 found.manifest.owner.cluster, found.manifest.owner.node, options_.owner.cluster, options_.owner.node);
   }
   manifest_ = std::move(found.manifest);
-  bool manifest_lost = false;
-  uint64_t highest_number = 0;
-  std::vector<std::string> leftovers;
-  RETURN_IF_ERROR(find_spare_segments(manifest_lost, highest_number, leftovers));
-
   Replay replay;
-  ScanResult newest;
-  RETURN_IF_ERROR(scan_all_segments(disk_, manifest_, checksum_seed_, replay, newest, recovery));
-  replay.finish(newest, manifest_lost);
-  RETURN_IF_ERROR(replay.status());
-
-  recovery.had_torn_tail = newest.tail == TailVerdict::kTorn;
-  recovery.may_have_lost_groups = replay.may_have_lost_groups();
-  recovery.batches = replay.batches();
-  recovery.records = replay.records();
-  for (DamageFinding& finding : replay.findings()) recovery.findings.push_back(std::move(finding));
+  ASSIGN_OR_RETURN(const LogReading reading, read_segments(disk_, manifest_, replay, recovery));
+  RETURN_IF_ERROR(reading.access);
+  spare_slots_ = reading.spare_slots;
+  next_slot_ = reading.highest_slot + 1 + (needs_spare_segments() ? options_.slots_left_for_copy : 0);
+  const uint64_t highest_number = reading.highest_batch_number;
   next_batch_number_ =
       std::max(manifest_.segments.back().first_batch_number, highest_number) + manifest_.batches_per_segment();
-  for (auto& [id, replayed] : replay.groups()) {
-    recovery.groups.push_back(to_recovered_state(replayed, options_.snapshots));
-    for (const auto& [index, hole] : replayed.holes) recovery.holes.push_back(hole);
+  recover_groups(replay, options_.snapshots, recovery);
+  for (auto& [id, replayed] : replay.groups())
     groups_.emplace(id, Group{.state = replayed.state, .index = std::move(replayed.index)});
-  }
   if (options_.before_writing) RETURN_IF_ERROR(std::exchange(options_.before_writing, {})(*this, recovery));
 
   RETURN_IF_ERROR(sync_recovered_files(
       disk_, manifest_, found.second_copy_damaged ? ManifestOrder::kSecondCopyFirst : ManifestOrder::kFirstCopyFirst));
-  for (const std::string& path : leftovers) RETURN_IF_ERROR(disk_.remove(path));
+  for (const std::string& path : reading.leftovers) RETURN_IF_ERROR(disk_.remove(path));
   RETURN_IF_ERROR(choose_write_path(disk_, options_.clock, options_.write_path, recovery.write_path));
-  RETURN_IF_ERROR(begin_after_recovery(replay, newest));
+  RETURN_IF_ERROR(begin_after_recovery(replay, reading.newest));
   // Damage may extend to old segments' first batches, so keep the old segments until the new one has a first batch.
   if (recovery.findings.size() > (recovery.had_torn_tail ? 1U : 0U))
     first_trusted_sequence_ = manifest_.segments.back().sequence;
   return {};
 }
 
-Status Log::find_spare_segments(bool& manifest_lost, uint64_t& highest_number, std::vector<std::string>& leftovers) {
-  manifest_lost = false;
-  ASSIGN_OR_RETURN(const auto names, disk_.list(kLogDirectory));
-  std::vector<uint32_t> unlisted;
-  for (const std::string& name : names) {
-    const std::string path = fmt::format("{}/{}", kLogDirectory, name);
-    const auto slot = parse_segment_slot(name);
-    if (!slot) {
-      // These are half-created segments and the probe file.
-      if (!name.starts_with("manifest-")) leftovers.push_back(path);
-      continue;
-    }
-    next_slot_ = std::max(next_slot_, *slot + 1);
-    const ManifestSegment& newest = manifest_.segments.back();
-    const uint64_t newer = newest.first_batch_number + (*slot == newest.slot ? manifest_.batches_per_segment() : 0);
-    ASSIGN_OR_RETURN(const auto file, disk_.open(path, {}));
-    ASSIGN_OR_RETURN(const FirstBlockSummary first, examine_first_block(*file, checksum_seed_, newer));
-    highest_number = std::max(highest_number, first.highest_number);
-    // Batches newer than the manifest mean that it was rolled back or that files were swapped, but a single newer
-    // sector is only a misdirected write. New batches get still higher numbers, so the file can become a spare.
-    if (first.newer_sector_count > 1) manifest_lost = true;
-    if (std::ranges::find(manifest_.segments, *slot, &ManifestSegment::slot) != manifest_.segments.end()) continue;
-    ASSIGN_OR_RETURN(const uint64_t size, file->size());
-    if (size == manifest_.segment_bytes) {
-      unlisted.push_back(*slot);
-    } else {
-      leftovers.push_back(path);
-    }
-  }
-  for (const ManifestSegment& segment : manifest_.segments) next_slot_ = std::max(next_slot_, segment.slot + 1);
-  if (manifest_lost) REACHED(wal_manifest_rolled_back);
-  spare_slots_ = std::move(unlisted);
-  if (needs_spare_segments()) next_slot_ += options_.slots_left_for_copy;
-  return {};
-}
-
 Status Log::start_empty(Recovery& recovery) {
-  const auto listed = disk_.list(kLogDirectory);
+  const auto listed = list_log_files(disk_);
   if (!listed && listed.error().code != ErrorCode::kNotFound) return std::unexpected(listed.error());
   const std::vector<std::string> names = listed.value_or(std::vector<std::string>());
   // With no manifest, blank segments mean an interrupted first start, and used segments mean that the manifest is lost.

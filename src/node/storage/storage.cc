@@ -171,12 +171,14 @@ Result<Storage::Opened> Storage::try_open(env::Disk& disk, env::Clock& clock, co
 Result<Storage::Inspection> Storage::inspect(env::Disk& disk, ClusterId cluster) {
   ASSIGN_OR_RETURN(const wal::SnapshotSurvey survey, wal::survey_snapshots(disk));
   Inspection seen;
-  ASSIGN_OR_RETURN(seen.log, wal::read_log(disk, intact_snapshots(survey, cluster)));
-  for (RecoveredState& recovered : std::exchange(seen.log.groups, {})) {
+  ASSIGN_OR_RETURN(wal::LogContent log, wal::read_log(disk, intact_snapshots(survey, cluster)));
+  seen.start = log.access;
+  if (seen.start && may_have_forgotten(log.recovery, /*had_log=*/true)) seen.start = doubt_about(log.recovery);
+  for (RecoveredState& recovered : log.recovery.groups) {
     const GroupId group = recovered.group;
-    const auto inspected = std::ranges::find(seen.log.inspection.groups, group,
+    const auto inspected = std::ranges::find(log.inspection.groups, group,
                                              [](const wal::InspectedGroup& each) { return each.state.group; });
-    ASSERT(inspected != seen.log.inspection.groups.end());
+    ASSERT(inspected != log.inspection.groups.end());
     ASSIGN_OR_RETURN(RecoveredReplica found,
                      restore_replica(disk, cluster, std::move(recovered), inspected->state, survey));
     seen.replicas.emplace(group, std::move(found));

@@ -48,7 +48,7 @@ class Storage {
   [[nodiscard]] static Result<Opened> open(env::Disk& disk, env::Clock& clock, const StorageOptions& options);
   // The result of reading a data directory without modifying it.
   struct Inspection {
-    wal::LogContent log;  // log.groups has been moved into `replicas`
+    Status start;  // the error with which open() would refuse the log
     std::map<GroupId, RecoveredReplica> replicas;
   };
   [[nodiscard]] static Result<Inspection> inspect(env::Disk& disk, ClusterId cluster);

@@ -163,6 +163,17 @@ std::string superseded_text(const std::string& path, ClusterId cluster) {
       cluster.value(), path);
 }
 
+Status check_start_is_allowed(env::Disk& disk, const std::string& path, const Result<Origin>& origin) {
+  if (disk.open(kRestoringFile, {})) {
+    return fail(ErrorCode::kMalformed,
+                "the restore, recovery or `import prepare` that writes {} has not finished: run it again", path);
+  }
+  if (origin && origin->kind == Origin::Kind::kSuperseded) {
+    return fail(ErrorCode::kForeign, "{}", superseded_text(path, origin->cluster));
+  }
+  return {};
+}
+
 DirectoryContents DataDirectory::contents() const {
   const auto replica = opened.replicas.find(kRaftGroup);
   DirectoryContents contents{.cluster = identity.cluster,
@@ -202,14 +213,8 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
     return fail(ErrorCode::kLocked, "another server runs on the directory {}: stop it, or choose a different --data",
                 path);
   }
-  if (disk.open(kRestoringFile, {})) {
-    return fail(ErrorCode::kMalformed,
-                "the restore, recovery or `import prepare` that writes {} has not finished: run it again", path);
-  }
   Result<Origin> origin = read_origin(disk);
-  if (origin && origin->kind == Origin::Kind::kSuperseded) {
-    return fail(ErrorCode::kForeign, "{}", superseded_text(path, origin->cluster));
-  }
+  RETURN_IF_ERROR(check_start_is_allowed(disk, path, origin));
   const Result<Identity> stored = read_identity(disk);
   if (!stored && stored.error().code == ErrorCode::kVersion) return std::unexpected(stored.error());
   Result<bool> surveyed = survey_directory(directory, claim, stored, origin);

@@ -66,6 +66,8 @@ inline constexpr std::string_view kRestoringFile = "restoring";
 [[nodiscard]] Status check_data_path(const std::string& path);
 // Says why a server whose origin is kSuperseded must not run, and what to do.
 [[nodiscard]] std::string superseded_text(const std::string& path, ClusterId cluster);
+// Fails if the directory is marked as half restored or as superseded.
+[[nodiscard]] Status check_start_is_allowed(env::Disk& disk, const std::string& path, const Result<Origin>& origin);
 
 struct DirectoryOptions {
   uint64_t segment_bytes = wal::kSegmentBytesDefault;  // of a new log

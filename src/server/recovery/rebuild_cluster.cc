@@ -39,6 +39,7 @@ Result<std::unique_ptr<env::PosixDisk>> begin_directory(const std::string& path)
   ASSIGN_OR_RETURN(auto disk, env::PosixDisk::open_directory(path));
   ASSIGN_OR_RETURN(std::vector<std::string> names, disk->list(""));
   std::erase(names, "lost+found");  // A new volume is not quite empty.
+  if (const auto log = wal::list_log_files(*disk); log && log->empty()) std::erase(names, wal::kLogDirectory);
   const bool was_interrupted = std::erase(names, kRestoringFile) > 0;
   if (!names.empty() && !was_interrupted) return fail(ErrorCode::kInvalidArgument, "{} is not empty", path);
 

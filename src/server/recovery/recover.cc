@@ -8,6 +8,7 @@
 #include "keyspace/keyspace.h"
 #include "node/storage/storage.h"
 #include "server/data/catch_up_mark.h"
+#include "server/data/data_directory.h"
 #include "server/data/formation_files.h"
 #include "wal/blank.h"
 
@@ -25,6 +26,7 @@ struct OpenSurvivor {
   bool has_replica = false;
   node::RecoveredReplica found;
   std::string log_problem;
+  std::string start_problem;
 };
 
 Result<OpenSurvivor> open_stopped_server(const std::string& directory) {
@@ -42,6 +44,9 @@ Result<OpenSurvivor> open_stopped_server(const std::string& directory) {
   opened.lock = std::move(*lock);
   Result<node::Storage::Inspection> seen = node::Storage::inspect(*opened.disk, opened.identity.cluster);
   if (!seen && seen.error().code == ErrorCode::kVersion) return std::unexpected(seen.error());
+  Status start = check_start_is_allowed(*opened.disk, directory, read_origin(*opened.disk));
+  if (start && seen) start = seen->start;
+  if (!start) opened.start_problem = start.error().message;
   opened.has_replica = seen && seen->replicas.contains(kRaftGroupId);
   if (opened.has_replica) opened.found = std::move(seen->replicas.at(kRaftGroupId));
   if (opened.has_replica && opened.found.recovered.certainty == StateCertainty::kCertain) return opened;
@@ -111,7 +116,8 @@ Survivor describe_survivor(const std::string& directory, const OpenSurvivor& ope
           .commit = recovered.commit,
           .membership = node::membership_of(recovered),
           .has_caught_up = !has_catch_up_mark(*opened.disk),
-          .log_problem = opened.log_problem};
+          .log_problem = opened.log_problem,
+          .start_problem = opened.start_problem};
 }
 
 }  // namespace
@@ -132,6 +138,9 @@ std::vector<std::string> warnings_about(const Survivor& survivor) {
     warnings.push_back(fmt::format("the log of {} is damaged, so a recovery from it loses entries {} to {}",
                                    survivor.directory, survivor.last_readable.next(), survivor.last.index));
   }
+  if (!survivor.start_problem.empty())
+    warnings.push_back(
+        fmt::format("a server does not start on {} as it is: {}", survivor.directory, survivor.start_problem));
   if (!survivor.has_caught_up) {
     warnings.push_back(fmt::format(
         "{} is not known to have ever caught up with a leader, so it may lack most of the data. A backup may be newer",
@@ -199,7 +208,7 @@ Result<RecoveryPlan> plan_recovery(std::vector<Survivor> survivors) {
       const Incarnation incarnation = before ? member.old_incarnation : member.incarnation;
       const auto is_that_voter = [&](const Survivor& survivor) {
         return survivor.identity.node == member.id && survivor.incarnation == incarnation &&
-               survivor.certainty == StateCertainty::kCertain;
+               survivor.certainty == StateCertainty::kCertain && survivor.start_problem.empty();
       };
       if (std::ranges::any_of(survivors, is_that_voter)) ++surviving_voters;
     }

@@ -33,6 +33,7 @@ struct Survivor {
   int64_t revision = 0;       // that a recovery would begin from
   bool has_caught_up = true;  // since it got the directory (data/catch_up_mark.h)
   std::string log_problem;    // if set, the state is that of a snapshot alone
+  std::string start_problem;  // if set, no server starts on the directory by itself
   // A diverged state may be wrong, so it is used only as a last resort.
   [[nodiscard]] bool has_diverged() const { return identity.diverged_at.value() != 0; }
 };
