@@ -78,6 +78,9 @@ class Disk {
   // Fails with kLocked if another process has locked the data directory.
   [[nodiscard]] virtual Result<std::unique_ptr<DirectoryLock>> lock() = 0;
   [[nodiscard]] virtual Result<uint64_t> free_bytes() = 0;
+  // Returns a number that no other file has for as long as this one is open. Only kNotFound says that there is no such
+  // file. A disk that cannot tell gives the same number for every path.
+  [[nodiscard]] virtual Result<uint64_t> file_id(std::string_view /*path*/) { return 0; }
 };
 
 // A buffer aligned for direct I/O. It grows by doubling and never shrinks.

@@ -93,7 +93,11 @@ void Replica::on_storage(Instant now, StorageResult result) {
                  [&](const SnapshotStored& body) { snapshotter_.on(now, body); },
                  [&](const SnapshotNotStored& body) { snapshotter_.on(now, body); },
                  [&](const SnapshotVerified& body) { snapshotter_.on(now, body); },
-                 [&](const SpaceMeasured& body) { disk_budget_.on(now, body); },
+                 [&](const SpaceMeasured& body) {
+                   disk_budget_.on(now, body);
+                   snapshotter_.on(body);
+                 },
+                 [&](const LostFileChanged& body) { leadership_policy_.on(now, body); },
                  [&](ChunkRead& body) { snapshotter_.on(now, body); },
                  [&](const ChunkStored& body) { snapshotter_.on(now, body); },
                  [&](StateLoaded& body) { applier_.on(now, body); },

@@ -337,6 +337,8 @@ const node::Replica& ServerProcess::start_replica(node::RecoveredReplica found) 
         std::make_unique<BackupScheduler>(options_, service_->context(), [this] { return served_cluster().name; });
   }
   if (storage_->is_full()) replica_->on_storage(loop_.now(), node::SpaceChanged{.full = true});
+  if (!storage_->lost_file().empty())
+    replica_->on_storage(loop_.now(), node::LostFileChanged{.file = storage_->lost_file()});
   for (const net::PeerLinkState& link : peers_->links().states()) {
     if (link.connected) replica_->on_link_up(loop_.now(), link.id);
   }

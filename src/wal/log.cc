@@ -24,6 +24,7 @@ Log::Log(env::Disk& disk, LogOptions options)
 Log::~Log() = default;
 
 Status Log::fail_permanently(Error error) {
+  if (error.code == ErrorCode::kNotFound) stop_for_missed_file(error.message);
   if (!failed_) {
     REACHED(wal_failed_for_good);
     failed_ = true;
@@ -87,6 +88,7 @@ void Log::apply_batch_to_groups(const BatchLocation& location) {
 
 Status Log::write_operations(std::span<const Operation> operations, Urgency urgency, bool is_idle_mark) {
   if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_message_);
+  if (!lost_file_.empty()) return fail(ErrorCode::kNoSpace, "{} is lost", lost_file_);
   begin_head(is_idle_mark);
   ASSIGN_OR_RETURN(size_t bytes, encoder_.measure(head_, directory_group_states_, operations, checksum_seed_));
   const auto fits = [&] { return uint64_t{next_sector_} * kSectorBytes + bytes <= manifest_.segment_bytes; };
@@ -127,7 +129,8 @@ Status Log::write(const Batch& batch) {
   if (batch.empty() && !failed_) return {};
   // Large writes can outrun the thread that creates the next segment. They then create one themselves, a part with each
   // write, because doing it all when this segment is full would stop the log for seconds.
-  if (requested_spare_slot_ && uint64_t{next_sector_} * kSectorBytes > manifest_.segment_bytes / 2) {
+  if (requested_spare_slot_ && lost_file_.empty() &&
+      uint64_t{next_sector_} * kSectorBytes > manifest_.segment_bytes / 2) {
     for (uint64_t steps = kSpareBytesPerByte * batch.bytes() / kWriteBackBytes; steps > 0 && !disk_full_; --steps) {
       const Result<bool> needs_more = maintain_spare_segments();
       if (!needs_more && needs_more.error().code != ErrorCode::kNoSpace) return std::unexpected(needs_more.error());
@@ -216,6 +219,7 @@ Status Log::recycle_segments(std::span<const uint32_t> slots) {
 }
 
 Status Log::recycle_released_segments() {
+  if (!lost_file_.empty()) return {};
   Manifest manifest = manifest_;
   const std::vector<uint32_t> slots = drop_released_segments(manifest, next_sector_ > 0);
   if (slots.empty()) return {};
@@ -226,6 +230,8 @@ Status Log::recycle_released_segments() {
 
 Status Log::begin_segment(uint32_t slot) {
   ASSIGN_OR_RETURN(active_segment_file_, open_for_writing(slot));
+  const Result<uint64_t> id = disk_.file_id(segment_path(slot));
+  active_file_id_ = id ? std::optional(*id) : std::nullopt;
   next_sector_ = 0;
   is_segment_used_up_ = false;
   last_batch_confirmed_ = true;
@@ -234,6 +240,9 @@ Status Log::begin_segment(uint32_t slot) {
 
 Status Log::roll_segment(Urgency urgency) {
   ASSERT_CMP(next_sector_, >, 0U);
+  // This is the last chance to see that the segment was replaced. The caller keeps its batch, as on a full disk.
+  check_files();
+  if (!lost_file_.empty()) return fail(ErrorCode::kNoSpace, "{} is lost", lost_file_);
   if (needs_spare_segments()) RETURN_IF_ERROR(recycle_released_segments());
   while (needs_spare_segments()) {
     Status made = create_spare_segment();

@@ -118,6 +118,13 @@ class Log {
   // kOutOfRange if `from` is not in the log, or with kUnreadable if that entry is damaged.
   [[nodiscard]] Result<std::vector<Entry>> read(GroupId group, LogIndex from, LogIndex to, uint64_t bytes_max);
 
+  // Looks whether the files that a restart needs are still there, or are back. A lost spare is merely made again.
+  void check_files();
+  // Names such a file if it was deleted or replaced. Nothing is written meanwhile, and no error calls for an exit.
+  [[nodiscard]] const std::string& lost_file() const { return lost_file_; }
+  // Ends all writing for good, because a step has missed a file and cannot be taken up again.
+  void stop_for_missed_file(const std::string& error);
+
   [[nodiscard]] Space space() const;
   [[nodiscard]] LogExtent extent(GroupId group) const;
   // Returns whether the group would need fewer segments after releasing the entries up to `through`.
@@ -142,6 +149,8 @@ class Log {
   Status recover(Recovery& recovery);
   Status start_empty(Recovery& recovery);
   Status begin_after_recovery(Replay& replay, const ScanResult& newest);
+
+  [[nodiscard]] std::string find_lost_file() const;
 
   // Writing, defined in log.cc.
   Status fail_permanently(Error error);
@@ -184,6 +193,9 @@ class Log {
       0;  // segments from this sequence number on are known to have an intact first batch
   bool failed_ = false;
   std::string failure_message_;
+  std::string lost_file_;
+  std::optional<uint64_t> active_file_id_;
+  std::vector<uint64_t> sequences_missing_at_start_;  // recovery has accounted for these segments
 
   std::map<GroupId, Group> groups_;
   std::vector<GroupId> last_batch_groups_;  // the groups that the previous batch changed

@@ -17,7 +17,6 @@ constexpr uint32_t kMagic = 0x6d776c43;  // "Clwm" in ASCII
 constexpr uint32_t kFormatVersion = 1;
 constexpr std::string_view kSegmentPrefix = "segment-";
 constexpr size_t kHeaderBytes = 12;  // magic, version, length
-constexpr std::array<std::string_view, 2> kManifestPaths = {"wal/manifest-a", "wal/manifest-b"};
 // Keeps sector indexes well within 32 bits.
 constexpr uint64_t kSegmentBytesMax = uint64_t{1} << 32;
 

@@ -3,6 +3,7 @@
 // written, so either copy is sufficient. See docs/internals/formats/manifest.md.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -16,6 +17,7 @@
 namespace conclave::wal {
 
 inline constexpr std::string_view kLogDirectory = "wal";
+inline constexpr std::array<std::string_view, 2> kManifestPaths = {"wal/manifest-a", "wal/manifest-b"};
 [[nodiscard]] std::string segment_path(uint32_t slot);
 // Parses the slot number from a name like "segment-00000012". Returns nullopt for other names.
 [[nodiscard]] std::optional<uint32_t> parse_segment_slot(std::string_view name);

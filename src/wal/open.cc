@@ -84,6 +84,9 @@ Status Log::recover(Recovery& recovery) {
   Replay replay;
   ASSIGN_OR_RETURN(const LogReading reading, read_segments(disk_, manifest_, replay, recovery));
   RETURN_IF_ERROR(reading.access);
+  for (const InspectedSegment& segment : reading.segments) {
+    if (segment.file_missing) sequences_missing_at_start_.push_back(segment.manifest_entry.sequence);
+  }
   spare_slots_ = reading.spare_slots;
   next_slot_ = reading.highest_slot + 1 + (needs_spare_segments() ? options_.slots_left_for_copy : 0);
   const uint64_t highest_number = reading.highest_batch_number;

@@ -236,4 +236,10 @@ Result<uint64_t> PosixDisk::free_bytes() {
   return static_cast<uint64_t>(status.f_bavail) * status.f_frsize;
 }
 
+Result<uint64_t> PosixDisk::file_id(std::string_view path) {
+  struct stat status{};
+  if (fstatat(descriptor_, null_terminated(path).c_str(), &status, 0) != 0) return fail_errno("stat", path, errno);
+  return status.st_ino;
+}
+
 }  // namespace conclave::env

@@ -25,6 +25,7 @@ class PosixDisk final : public Disk {
   [[nodiscard]] Result<std::vector<std::string>> list(std::string_view path) override;
   [[nodiscard]] Result<std::unique_ptr<DirectoryLock>> lock() override;
   [[nodiscard]] Result<uint64_t> free_bytes() override;
+  [[nodiscard]] Result<uint64_t> file_id(std::string_view path) override;
 
  private:
   explicit PosixDisk(int descriptor) : descriptor_(descriptor) {}

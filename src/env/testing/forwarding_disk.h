@@ -22,6 +22,7 @@ class ForwardingDisk : public Disk {
   Result<std::vector<std::string>> list(std::string_view path) override { return disk_.list(path); }
   Result<std::unique_ptr<DirectoryLock>> lock() override { return disk_.lock(); }
   Result<uint64_t> free_bytes() override { return full ? Result<uint64_t>(0) : disk_.free_bytes(); }
+  Result<uint64_t> file_id(std::string_view path) override { return disk_.file_id(path); }
 
  private:
   Disk& disk_;

@@ -36,6 +36,7 @@ class RaftDriver {
   [[nodiscard]] const raft::Output& output() const { return output_; }
   [[nodiscard]] bool is_leader() const { return raft_.role() == raft::Role::kLeader; }
   [[nodiscard]] bool disk_full() const { return disk_full_; }
+  [[nodiscard]] bool has_lost_file() const { return has_lost_file_; }
   [[nodiscard]] Instant next_deadline() const;
 
   void step(Instant now, const raft::Input& input);
@@ -46,6 +47,7 @@ class RaftDriver {
   void persist_commit_index(Instant now);
   void broadcast(env::Lane lane, const std::string& frame);
   void set_disk_full(bool full) { disk_full_ = full; }
+  void set_has_lost_file(bool has_lost_file) { has_lost_file_ = has_lost_file; }
 
   // Returns the reason why the leader cannot accept `bytes` more in this lane, if any. Unapplied proposals may use
   // three quarters of raft.uncommitted_bytes_max and may be up to half a request timeout old, since requests queued
@@ -83,6 +85,7 @@ class RaftDriver {
   std::deque<std::pair<WriteSequence, size_t>> unsynced_writes_;  // with the bytes of their entries
   size_t unsynced_bytes_ = 0;
   Backlog backlog_;
+  bool has_lost_file_ = false;
   bool disk_full_ = false;  // the disk has no space for another log segment
 
   LogIndex last_written_commit_index_;

@@ -48,7 +48,7 @@ void Snapshotter::record_bulk_sent(size_t bytes) {
 }
 
 void Snapshotter::start_if_due(Instant now) {
-  if (pending_install_) return;
+  if (pending_install_ || driver_.has_lost_file()) return;
   disk_budget_.drop_fallback_if_due();
   if (snapshot_in_progress_ || state_.keyspace().is_busy() || now < snapshot_not_before_) return;
   // The commands' bytes are what the log takes in memory. On disk, one small write at a time takes far more.
@@ -105,6 +105,12 @@ void Snapshotter::on(Instant now, const SnapshotNotStored&) {
 void Snapshotter::on(Instant now, const SnapshotVerified& result) {
   disk_budget_.on(now, result);
   if (!result.is_intact && result.metadata.last == raft_.snapshot().last) must_retake_snapshot_ = true;
+}
+
+// Unlike the log, a snapshot that somebody has deleted can be written again from memory.
+void Snapshotter::on(const SpaceMeasured& result) {
+  if (!snapshot_in_progress_ && result.newest_snapshot && *result.newest_snapshot < raft_.snapshot().last.index)
+    must_retake_snapshot_ = true;
 }
 
 void Snapshotter::send_chunk(const raft::Message& message) {

@@ -46,6 +46,7 @@ class Snapshotter {
   void on_snapshot_data_received(const raft::Output& output);
   void on(Instant now, const ChunkStored& result);
   // Starts loading a received snapshot once the log has durably recorded it.
+  void on(const SpaceMeasured& result);
   void on_persisted(const WritePersisted& result);
   // Called when a snapshot has been loaded. Returns true if it should replace the keyspace.
   bool finish_install(const SnapshotMetadata& metadata);

@@ -51,7 +51,7 @@ void LeadershipPolicy::set_may_stop(Instant now, bool may_stop) {
 void LeadershipPolicy::on(Instant now, const SpaceChanged& result) {
   driver_.set_disk_full(result.full);
   LeaderEligibility eligibility = eligibility_;
-  eligibility.disk_full = result.full;
+  eligibility.disk_full = result.full || driver_.has_lost_file();
   set_eligibility(now, eligibility);
   if (!result.full) transfer_attempts_ = 0;
   if (!result.full || !driver_.is_leader()) return;
@@ -60,6 +60,16 @@ void LeadershipPolicy::on(Instant now, const SpaceChanged& result) {
   schedule_transfer(now);
   last_transfer_target_ = options_.raft.self;
   driver_.step(now, raft::Transfer{});
+}
+
+// Peers hear of it as of a full disk, which every release neither hands over to nor counts for a permit.
+void LeadershipPolicy::on(Instant now, const LostFileChanged& result) {
+  driver_.set_has_lost_file(!result.file.empty());
+  LeaderEligibility eligibility = eligibility_;
+  eligibility.disk_full = driver_.disk_full() || driver_.has_lost_file();
+  set_eligibility(now, eligibility);
+  transfer_at_ = now;
+  transfer_attempts_ = 0;
 }
 
 void LeadershipPolicy::on(Instant now, NodeId from, const LeaderEligibility& frame) {

@@ -21,6 +21,7 @@ class LeadershipPolicy {
   // Handles the disk becoming full or free (docs/internals/faults.md, D9). A leader with a full disk transfers
   // leadership. Until that succeeds, it uses the reserved space for commands that free space.
   void on(Instant now, const SpaceChanged& result);
+  void on(Instant now, const LostFileChanged& result);
   void on(Instant now, NodeId from, const LeaderEligibility& frame);
   void on_link_up(NodeId peer);
   void on_link_broken(Instant now, NodeId peer);

@@ -102,7 +102,7 @@ bool QuorumRule::is_overdue(Instant now, const QuorumProbe& probe) const {
 
 std::optional<ObstacleKind> QuorumRule::trouble_of(Instant now, NodeId member, const QuorumProbe& probe) const {
   if (member == options_.raft.self) {
-    if (driver_.disk_full()) return ObstacleKind::kDiskFull;
+    if (driver_.disk_full() || driver_.has_lost_file()) return ObstacleKind::kDiskFull;
     if (!raft_.is_willing_to_lead()) return ObstacleKind::kShuttingDown;
   } else {
     const raft::Peer* const peer = health_.peer(member);

@@ -18,8 +18,19 @@ constexpr size_t kOpenSendersMax = 4;
 
 }  // namespace
 
-// Jobs and task steps alternate, so that neither starves.
 Status Housekeeping::work(std::vector<StorageResult>& results) {
+  Status worked = run_next(results);
+  if (worked || worked.error().code != ErrorCode::kNotFound) return worked;
+  // Somebody is deleting files, so the process must live on: its memory may be the last copy.
+  has_missed_file_ = true;
+  jobs_.clear();
+  tasks_.clear();
+  outgoing_jobs_.emplace_back(FileMissedJob{.error = worked.error().message});
+  return {};
+}
+
+// Jobs and task steps alternate, so that neither starves.
+Status Housekeeping::run_next(std::vector<StorageResult>& results) {
   const bool takes_task = !tasks_.empty() && (run_task_before_next_job_ || jobs_.empty());
   run_task_before_next_job_ = !takes_task;
   if (takes_task) {

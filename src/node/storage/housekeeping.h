@@ -30,7 +30,9 @@ class Housekeeping {
     options_.segment_bytes = segment_bytes;  // an existing log keeps its own
   }
 
-  void add(StorageJob job) { jobs_.push_back(std::move(job)); }
+  void add(StorageJob job) {
+    if (!has_missed_file_) jobs_.push_back(std::move(job));
+  }
   // Runs one job or one step of a task and appends any results. After an error the process must exit.
   [[nodiscard]] Status work(std::vector<StorageResult>& results);
   [[nodiscard]] bool has_work() const { return !jobs_.empty() || !tasks_.empty(); }
@@ -89,6 +91,7 @@ class Housekeeping {
   using Task =
       std::variant<LoadTask, ReadChunkTask, ResumeTransferTask, VerifySnapshotTask, ReadBackTask, CreateSegmentTask>;
 
+  [[nodiscard]] Status run_next(std::vector<StorageResult>& results);
   Status run(const SnapshotBeginJob& job, std::vector<StorageResult>& results);
   Status run(const SnapshotContentJob& job, std::vector<StorageResult>& results);
   Status run(const SnapshotAbandonJob& job, std::vector<StorageResult>& results);
@@ -105,6 +108,7 @@ class Housekeeping {
   Status run(const UseReservedSpaceJob&, std::vector<StorageResult>&) { return {}; }
   Status run(const SegmentCreatedJob&, std::vector<StorageResult>&) { return {}; }
   Status run(const GiveUpSparesJob&, std::vector<StorageResult>&) { return {}; }
+  Status run(const FileMissedJob&, std::vector<StorageResult>&) { return {}; }
   // Each overload runs one step of a task and returns true if the task is finished.
   [[nodiscard]] Result<bool> step(LoadTask& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(ReadChunkTask& task, std::vector<StorageResult>& results);
@@ -136,6 +140,7 @@ class Housekeeping {
   std::vector<StorageJob> outgoing_jobs_;
   std::deque<StorageJob> jobs_;
   std::deque<Task> tasks_;
+  bool has_missed_file_ = false;
   bool run_task_before_next_job_ = false;
   std::map<GroupId, wal::LogExtent> logs_;
   std::map<GroupId, LogIndex> verified_snapshots_;  // each waits for the log to record it

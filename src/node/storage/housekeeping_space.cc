@@ -29,7 +29,14 @@ SpaceMeasured Housekeeping::measure(GroupId group) {
       .missing_spare_bytes = space_gauge_.missing_spare_bytes(),
       .has_surplus_spare = space_gauge_.spare_bytes() > (wal::kReserveSegments + 1) * options_.segment_bytes,
       .has_snapshot_failed = space_gauge_.snapshot_out_of_space()};
-  if (const auto names = wal::list_snapshots(disk_)) space.snapshot_count = names->size();
+  if (const auto names = wal::list_snapshots(disk_)) {
+    space.snapshot_count = names->size();
+    LogIndex newest;
+    for (const wal::SnapshotName& name : *names) {
+      if (name.group == group) newest = std::max(newest, name.last.index);
+    }
+    space.newest_snapshot = newest;
+  }
   for (const auto& [id, own] : snapshots_in_progress_) space.unfinished_snapshot_bytes += own.writer->file_bytes();
   for (const auto& [id, incoming] : incoming_snapshots_) {
     space.unfinished_snapshot_bytes += incoming.stored_bytes;

@@ -25,13 +25,39 @@ void Journal::add(StorageJob job) {
     spare_bytes_asked_for_ = asked->bytes;
   } else if (const auto* reserve = std::get_if<UseReservedSpaceJob>(&job)) {
     batch_queue_.allow_reserved_space(reserve->group);
+  } else if (const auto* missed = std::get_if<FileMissedJob>(&job)) {
+    log_->stop_for_missed_file(missed->error);
   } else if (const auto* made = std::get_if<SegmentCreatedJob>(&job)) {
     log_->finish_spare_request(made->slot, made->is_created);
     if (made->is_created) request_spare_segment();
   }
 }
 
+// A lost file is no reason to exit, because this server's memory may be the last copy. The batches stay queued.
 Status Journal::work(std::vector<StorageResult>& results) {
+  if (has_lost_file()) return {};
+  const Status written = write_batches(results);
+  return has_lost_file() ? Status() : written;
+}
+
+Status Journal::do_idle_work(bool quiet, std::vector<StorageResult>& results) {
+  if (has_lost_file()) return {};
+  const Status tidied = tidy_log(quiet, results);
+  return has_lost_file() ? Status() : tidied;
+}
+
+void Journal::watch_files(std::vector<StorageResult>& results) {
+  if (const Instant now = clock_.now(); now >= next_file_check_at_) {
+    next_file_check_at_ = now + kFileCheckInterval;
+    write_gauge_.begin(now);
+    log_->check_files();
+    write_gauge_.cancel();
+  }
+  if (std::exchange(reported_lost_file_, has_lost_file()) != has_lost_file())
+    results.emplace_back(LostFileChanged{.file = log_->lost_file()});
+}
+
+Status Journal::write_batches(std::vector<StorageResult>& results) {
   if (spare_bytes_asked_for_ > 0) RETURN_IF_ERROR(give_up_spares());
   Status written;
   if (!batch_queue_.empty()) {
@@ -51,7 +77,7 @@ Status Journal::work(std::vector<StorageResult>& results) {
   return written;
 }
 
-Status Journal::do_idle_work(bool quiet, std::vector<StorageResult>& results) {
+Status Journal::tidy_log(bool quiet, std::vector<StorageResult>& results) {
   if (quiet && log_->needs_idle_mark()) {
     // The gauge covers every write of this thread, because any of them holds up the log if the disk hangs.
     write_gauge_.begin(clock_.now());
@@ -76,7 +102,7 @@ void Journal::request_spare_segment() {
 }
 
 void Journal::request_spare_if_needed() {
-  if (has_given_up_spares_ && !log_->full()) return;
+  if (has_lost_file() || (has_given_up_spares_ && !log_->full())) return;
   if (const auto slot = log_->request_spare_segment()) outgoing_jobs_.emplace_back(CreateSegmentJob{.slot = *slot});
 }
 

@@ -20,19 +20,25 @@ namespace conclave::node {
 
 class Journal {
  public:
+  static constexpr Duration kFileCheckInterval = std::chrono::seconds(1);
+
   Journal(std::unique_ptr<wal::Log> log, env::Clock& clock, wal::SpaceGauge& gauge);
 
   void add(StorageJob job);
   // Writes all queued batches and appends the results. After kNoSpace some batches stay queued; call again later.
   [[nodiscard]] Status work(std::vector<StorageResult>& results);
   [[nodiscard]] bool has_work() const {
+    if (has_lost_file()) return false;
     return !batch_queue_.empty() || log_->full() != reported_disk_full_ || spare_bytes_asked_for_ > 0;
   }
+  // Looks for lost files if that is due, and appends a LostFileChanged if there is news. Call it after all other work,
+  // and at least every kFileCheckInterval.
+  void watch_files(std::vector<StorageResult>& results);
   // Requests a spare segment if one is needed. Call it after work(), because do_idle_work() may never run under load.
   void request_spare_segment();
   // Does idle-time work: manages spare segments, and writes an idle mark if the log has been `quiet` for 20 ms.
   [[nodiscard]] Status do_idle_work(bool quiet, std::vector<StorageResult>& results);
-  [[nodiscard]] bool needs_idle_mark() const { return log_->needs_idle_mark(); }
+  [[nodiscard]] bool needs_idle_mark() const { return log_->needs_idle_mark() && !has_lost_file(); }
   // While the disk is full, returns the delay after which do_idle_work() must check for space again, since no write may
   // arrive to trigger a check. The delay grows, because under a quota each check may write most of a segment.
   [[nodiscard]] std::optional<Duration> space_retry_delay() const {
@@ -58,6 +64,9 @@ class Journal {
     wal::LogExtent extent;
   };
 
+  [[nodiscard]] bool has_lost_file() const { return !log_->lost_file().empty(); }
+  [[nodiscard]] Status write_batches(std::vector<StorageResult>& results);
+  [[nodiscard]] Status tidy_log(bool quiet, std::vector<StorageResult>& results);
   void request_spare_if_needed();
   [[nodiscard]] Status give_up_spares();
   void let_releases_through();
@@ -75,6 +84,8 @@ class Journal {
   uint64_t spare_bytes_asked_for_ = 0;
   bool has_given_up_spares_ = false;  // they are not replaced before the snapshot has had their space
   bool reported_disk_full_ = false;
+  bool reported_lost_file_ = false;
+  Instant next_file_check_at_ = Instant::min();
   Duration space_retry_delay_{};  // set by do_idle_work()
 };
 

@@ -250,6 +250,7 @@ Status Storage::work(std::vector<StorageResult>& results) {
   RETURN_IF_ERROR(housekeeping_.work(results));
   exchange_jobs();
   journal_.report_space(results);
+  journal_.watch_files(results);
   return written;
 }
 
@@ -259,6 +260,7 @@ Result<bool> Storage::run_idle_work(bool quiet, std::vector<StorageResult>& resu
   RETURN_IF_ERROR(housekeeping_.work(results));
   exchange_jobs();
   journal_.report_space(results);
+  journal_.watch_files(results);
   return has_work();
 }
 

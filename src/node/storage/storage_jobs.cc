@@ -8,7 +8,8 @@ GroupId group_of(const StorageResult& result) {
 
 bool is_for_journal(const StorageJob& job) {
   return std::holds_alternative<PersistJob>(job) || std::holds_alternative<UseReservedSpaceJob>(job) ||
-         std::holds_alternative<SegmentCreatedJob>(job) || std::holds_alternative<GiveUpSparesJob>(job);
+         std::holds_alternative<SegmentCreatedJob>(job) || std::holds_alternative<GiveUpSparesJob>(job) ||
+         std::holds_alternative<FileMissedJob>(job);
 }
 
 }  // namespace conclave::node

@@ -4,6 +4,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <variant>
 
@@ -76,7 +77,7 @@ struct FreeStateJob {
   std::shared_ptr<keyspace::Keyspace> keyspace;
 };
 
-// Creates a spare log segment. Journal and Housekeeping exchange this job and the next three between themselves.
+// Creates a spare log segment. Journal and Housekeeping exchange this job and the next four between themselves.
 struct CreateSegmentJob {
   uint32_t slot = 0;
 };
@@ -94,11 +95,15 @@ struct LogChangedJob {
 struct GiveUpSparesJob {
   uint64_t bytes = 0;
 };
+// Reports that Housekeeping has stopped, because a file or directory vanished in the middle of its work.
+struct FileMissedJob {
+  std::string error;
+};
 
 using StorageJob =
     std::variant<PersistJob, SnapshotBeginJob, SnapshotContentJob, SnapshotAbandonJob, ChunkReadJob, ChunkStoreJob,
                  LoadSnapshotJob, UseReservedSpaceJob, MeasureSpaceJob, KeepOnlySnapshotJob, FreeStateJob,
-                 CreateSegmentJob, SegmentCreatedJob, LogChangedJob, GiveUpSparesJob>;
+                 CreateSegmentJob, SegmentCreatedJob, LogChangedJob, GiveUpSparesJob, FileMissedJob>;
 // Returns true if Journal runs the job, and false if Housekeeping does.
 [[nodiscard]] bool is_for_journal(const StorageJob& job);
 
@@ -146,6 +151,11 @@ struct SpaceChanged {
   GroupId group;  // zero means all groups
   bool full = false;
 };
+// Reports that a file of the log was deleted or replaced, or is back. No write ends meanwhile.
+struct LostFileChanged {
+  GroupId group;     // zero means all groups
+  std::string file;  // empty if nothing is lost
+};
 // Answers MeasureSpaceJob, and also comes whenever the log's extent has changed.
 struct SpaceMeasured {
   GroupId group;
@@ -158,6 +168,7 @@ struct SpaceMeasured {
   uint64_t incoming_snapshot_bytes = 0;    // the whole size of one that is being received
   bool has_surplus_spare = false;          // the log accepts all writes with one fewer
   bool has_snapshot_failed = false;        // the last one did not fit
+  std::optional<LogIndex> newest_snapshot{};  // zero if there is none, and unset if they could not be listed
 };
 // Answers KeepOnlySnapshotJob.
 struct SnapshotVerified {
@@ -165,8 +176,9 @@ struct SnapshotVerified {
   SnapshotMetadata metadata;
   bool is_intact = false;
 };
-using StorageResult = std::variant<WritePersisted, SnapshotContentWritten, SnapshotStored, SnapshotNotStored, ChunkRead,
-                                   ChunkStored, StateLoaded, SpaceChanged, SpaceMeasured, SnapshotVerified>;
+using StorageResult =
+    std::variant<WritePersisted, SnapshotContentWritten, SnapshotStored, SnapshotNotStored, ChunkRead, ChunkStored,
+                 StateLoaded, SpaceChanged, SpaceMeasured, SnapshotVerified, LostFileChanged>;
 
 [[nodiscard]] GroupId group_of(const StorageResult& result);
 

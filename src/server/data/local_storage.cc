@@ -82,6 +82,7 @@ void LocalStorage::take(DataDirectory data) {
   identity_ = std::move(data.identity);
   disk_ = std::move(data.disk);
   disk_full_ = false;
+  lost_file_.clear();
   has_caught_up_ = data.has_caught_up;
   lock_ = std::move(data.lock);
   if (data.doubt) return;
@@ -106,6 +107,17 @@ void LocalStorage::deliver(std::vector<node::StorageResult> results) {
         next_space_warning_at_ = loop_.now() + std::chrono::seconds(3);  // by then it has been measured again
       } else {
         log_info("disk_has_space", "the disk has space for the log again");
+      }
+    }
+    if (const auto* changed = std::get_if<node::LostFileChanged>(&result)) {
+      lost_file_ = changed->file;
+      if (lost_file_.empty()) {
+        log_info("files_back", "the files of the log are back");
+      } else {
+        log_error("files_lost",
+                  "a file of the data directory was deleted or replaced; storing nothing more. This server's memory "
+                  "may be the last copy, so run `conclave status` before you stop it",
+                  {{"file", lost_file_}});
       }
     }
     on_result_(std::move(result));
@@ -197,6 +209,7 @@ void LocalStorage::describe(Instant now, v1::ServerCondition& condition) const {
   if (threads_ != nullptr) write = std::max(write, recent_write_time(now, threads_->gauge()));
   condition.set_disk_us(static_cast<uint32_t>(
       std::min<int64_t>(std::chrono::duration_cast<std::chrono::microseconds>(write).count(), UINT32_MAX)));
+  condition.set_lost_file(lost_file_);
   condition.set_disk_full(disk_full_ || (threads_ != nullptr && threads_->space().snapshot_out_of_space()));
 }
 

@@ -54,6 +54,7 @@ class LocalStorage {
   void poll_catch_up(Instant now, const node::Replica& replica);
 
   [[nodiscard]] bool is_full() const { return disk_full_; }
+  [[nodiscard]] const std::string& lost_file() const { return lost_file_; }
   void log_slow_writes(Instant now);
   void log_low_space(Instant now, const node::DiskBudget& budget);
   // Fills in the fields of `condition` that describe the disk.
@@ -78,6 +79,7 @@ class LocalStorage {
   std::unique_ptr<env::DirectoryLock> lock_;  // held while the directory is in doubt
   std::optional<node::RecoveredReplica> recovered_;
   bool disk_full_ = false;
+  std::string lost_file_;
   Instant next_space_warning_at_ = Instant::min();
   bool has_caught_up_ = false;
   std::optional<LogIndex> caught_up_at_;  // the applied index when the replica was first seen to have caught up

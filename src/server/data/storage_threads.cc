@@ -3,6 +3,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdlib>
 #include <utility>
 
@@ -98,7 +99,8 @@ void StorageThreads::run_journal() noexcept {
   std::vector<node::StorageJob> orders;
   std::vector<node::StorageResult> results;
   std::optional<Duration> pause = kIdleMarkDelay;
-  while (journal_inbox_.take(jobs, pause)) {
+  constexpr Duration kWaitMax = node::Journal::kFileCheckInterval;
+  while (journal_inbox_.take(jobs, std::min(pause.value_or(kWaitMax), kWaitMax))) {
     const bool was_quiet = jobs.empty();
     for (node::StorageJob& job : jobs) journal.add(std::move(job));
     jobs.clear();
@@ -107,11 +109,15 @@ void StorageThreads::run_journal() noexcept {
       done = journal.work(results);
       journal.request_spare_segment();
       pause = done ? kIdleMarkDelay : kDiskFullRetryInterval;
+    } else if (was_quiet && (!pause || *pause > kWaitMax)) {
+      // The thread has woken only to look at the files.
+      if (pause) *pause -= kWaitMax;
     } else {
       done = journal.do_idle_work(was_quiet, results);
       pause = was_quiet ? journal.space_retry_delay() : kIdleMarkDelay;
     }
     if (!done && done.error().code != ErrorCode::kNoSpace) exit_on_disk_failure(done.error());
+    journal.watch_files(results);
     orders = journal.take_outgoing_jobs();
     housekeeping_inbox_.put(orders);
     post_results(results);
