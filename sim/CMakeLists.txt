@@ -38,6 +38,7 @@ conclave_library(conclave_sim_node
     namespaces/limits_check.cc namespaces/recount.cc namespaces/suite.cc namespaces/teams.cc node/lock_check.cc node/lock_clients.cc
     coordination/session_owner.cc node/lease_lateness.cc node/node_check.cc node/node_cluster.cc node/node_server.cc
     node/service_host.cc node/space_suite.cc node/starts_suite.cc node/upkeep_suite.cc spares/check.cc spares/operator.cc spares/suite.cc quorum/suite.cc
+    quorum/tolerance_suite.cc
     schedules/check.cc schedules/runs_check.cc schedules/suite.cc schedules/worker.cc timeline/check.cc timeline/reader.cc
     timeline/suite.cc all/meetings.cc all/suite.cc
   DEPENDS conclave_sim_queues conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto)
@@ -172,6 +173,7 @@ simulation(spares.swap_in_a_snapshot spares --seed 1000429 --seconds 120)
 simulation(spares.twice spares --seeds 1-1 --seconds 30 --twice)
 simulated_range(quorum quorum "--seeds;1-20" "${quorum_range}")
 simulation(quorum.twice quorum --seeds 1-2 --twice)
+simulated_range(tolerance tolerance "--seeds;1-40" "${quorum_range}")
 # Without faults, leases must expire on time as seen by their holders.
 simulation(node.calm node --seeds 1-2 --seconds 60 --set calm=1)
 simulation(node.twice node --seeds 1-6 --seconds 30 --twice)

@@ -20,6 +20,7 @@
 #include "sim/node/starts_suite.h"
 #include "sim/node/upkeep_suite.h"
 #include "sim/quorum/suite.h"
+#include "sim/quorum/tolerance_suite.h"
 #include "sim/raft/raft_suite.h"
 #include "sim/recovery/suite.h"
 #include "sim/run/range.h"
@@ -209,6 +210,7 @@ int main(int argc, char** argv) {
   conclave::sim::add_names_suite();
   conclave::sim::add_spares_suite();
   conclave::sim::add_quorum_suite();
+  conclave::sim::add_tolerance_suite();
   conclave::sim::add_layers_suite();
   conclave::sim::add_access_suite();
   conclave::sim::add_namespaces_suite();

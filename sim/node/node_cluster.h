@@ -74,6 +74,9 @@ class NodeCluster final : public Host {
   // Returns the smallest number of voters that a running server believes in.
   [[nodiscard]] size_t fewest_voters();
 
+  // Makes the next start of a stopped machine pass for the process that ran there last.
+  void repeat_boot_number(size_t node) { machines_[node].boot = machines_[node].boot.prev(); }
+
   // --- Host.
   void on_start(size_t node) override;
   void on_stop(size_t node) override;

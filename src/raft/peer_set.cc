@@ -69,6 +69,7 @@ bool PeerSet::record_sender(const Header& header) {
     peer->chunk_in_flight = false;
     peer->round = ReadId();
     peer->keeping_up_since = kNever;
+    peer->denies_match = false;
   }
   // Within one boot an incarnation only increases and stays proven. A delayed message must not undo either.
   if (header.incarnation > peer->incarnation) {

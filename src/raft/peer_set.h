@@ -48,6 +48,7 @@ struct Peer {
   Instant frame_arriving_at{};         // when part of a large frame last came from it
   bool has_responded = false;          // whether the peer has responded in this term
   Instant keeping_up_since = kNever;   // since when it has stored what was committed a moment before
+  bool denies_match = false;           // its last reply rejected an entry that it had acknowledged
   ReadId round;                        // the newest heartbeat round that the peer acknowledged
   Instant promise_round_started_at{};  // start of the newest round in which the peer promised not to vote
   bool promised_not_to_vote = false;

@@ -24,6 +24,7 @@ void Raft::start_replication() {
     peer.last_response_at = context_.now;
     peer.has_responded = false;
     peer.keeping_up_since = kNever;
+    peer.denies_match = false;
     peer.round = ReadId();
     peer.promised_not_to_vote = false;
     peer.last_sent_commit_index = LogIndex();
@@ -71,7 +72,7 @@ void Raft::check_pace() {
   if (context_.now < pace_checked_at_ + options_.election_timeout / 2 + commit_time_) return;
   for (Peer& peer : peers_) {
     const bool keeps_up = peer.has_responded && context_.now < peer.last_response_at + options_.election_timeout &&
-                          peer.match >= commit_at_pace_check_;
+                          peer.match >= commit_at_pace_check_ && !peer.denies_match;
     peer.keeping_up_since = keeps_up ? std::min(peer.keeping_up_since, context_.now) : kNever;
   }
   pace_checked_at_ = context_.now;
@@ -129,6 +130,7 @@ void Raft::handle(const Header& header, const AppendReply& reply) {
   Peer* peer = peers_.find_peer(header.from);
   peer->last_response_at = context_.now;
   peer->has_responded = true;
+  peer->denies_match = !reply.ok && reply.rejected_prev_index <= peer->match;
   if (reply.round > peer->round) peer->round = reply.round;
   if (reply.promised_not_to_vote && reply.round >= first_promise_round_ &&
       heartbeat_round_ - reply.round < round_start_times_.size()) {

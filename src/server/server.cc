@@ -166,8 +166,6 @@ class ServerProcess final : public Server,
   bool has_client_ports_ = false;
   // These would start the replica, which publishes the client port, so they wait until that is open.
   std::vector<std::function<void()>> early_steps_;
-  Term term_led_;  // the last term in which this server led
-  Instant leads_since_;
   NodeId last_leader_;
   NodeId replaced_leader_;  // set until it is heard again
   bool low_priority_work_posted_ = false;
@@ -467,7 +465,9 @@ v1::ServerCondition ServerProcess::condition() const {
   v1::ServerCondition condition;
   condition.set_build(build_description());
   condition.set_time_zone_rules(std::string(build_time_zone_rules()));
-  condition.set_lacks_join(options_.join.empty());
+  // With TLS, a server without its data accepts only the peers that --join names.
+  condition.set_lacks_join(options_.join.empty() ||
+                           (options_.peer_tls != net::TlsFiles() && peers_->directory().is_join_list_outdated()));
   if (const std::optional<Doubt>& doubt = formation_->core().doubt()) {
     condition.set_unreadable_data(doubt->error);
   } else {
@@ -506,7 +506,6 @@ v1::StatusResponse ServerProcess::view() {
                              .round_trips = round_trips,
                              .status_exchange = *status_exchange_,
                              .generation = formation_->core().generation(),
-                             .leads_since = leads_since_,
                              .own = condition(),
                              .alarms = service_ ? service_->alarms().active() : std::span<const api::Alarm>(),
                              .memory = {.limit = memory_.limit(),
@@ -563,7 +562,6 @@ void ServerProcess::end_turn(Instant now) {
     replica_->flush(now);
     const raft::Raft& raft = replica_->raft();
     peers_->sync_with_membership(raft.membership(), raft.leader(), service_->member_records_version());
-    if (raft.role() == raft::Role::kLeader && raft.term() != std::exchange(term_led_, raft.term())) leads_since_ = now;
     if (raft.leader().is_set() && raft.leader() != last_leader_) {
       replaced_leader_ = last_leader_ == identity().node ? NodeId() : last_leader_;
       last_leader_ = raft.leader();

@@ -8,6 +8,8 @@ namespace {
 
 // A running server has a turn at least this often, to announce whether it is willing to lead. More is a pause.
 constexpr Duration kTimerStepMax = std::chrono::seconds(2);
+// A member may lag for this much longer than an election timeout before it counts as down.
+constexpr Duration kBriefLag = std::chrono::seconds(2);
 
 }  // namespace
 
@@ -29,6 +31,10 @@ void MemberHealth::advance(Instant now, const UpkeepRecord& record) {
     Timers& timers = timers_[member.id];
     const bool is_self = member.id == raft_.options().self;
     timers.down = is_self || (leads && up_for(now, member.id)) ? Duration::zero() : timers.down + step;
+    // While nothing is committed, everybody keeps up with the commit index.
+    const LogIndex stored = leads ? stored_by(member.id) : LogIndex();
+    const bool has_moved = std::exchange(timers.stored, stored) != stored;
+    timers.stuck = leads && !has_moved && stored < raft_.log().last_index() ? timers.stuck + step : Duration::zero();
 
     const Replacement* const replacement = record.replacement_of(member.id);
     const Duration saved = replacement == nullptr ? Duration::zero() : replacement->silence;
@@ -57,6 +63,32 @@ std::optional<Duration> MemberHealth::up_for(Instant now, NodeId member) const {
   const Incarnation needed = listed->role == MemberRole::kVoter ? listed->incarnation : found.incarnation;
   if (found.keeping_up_since == kNever || !raft::counts_as_voter(found, needed)) return std::nullopt;
   return now - found.keeping_up_since;
+}
+
+std::optional<Lapse> MemberHealth::lapse_of(Instant now, NodeId member) const {
+  const Timers timers = timers_of(member);
+  // The timers are a moment old, and a member that is back counts at once.
+  const Duration down = is_current(now, member) ? Duration::zero() : timers.down;
+  const Duration stuck = stored_by(member) == timers.stored ? timers.stuck : Duration::zero();
+  const Duration tolerated = kBriefLag + raft_.options().election_timeout + 2 * raft_.commit_time();
+  if (std::max(down, stuck) < tolerated || leading_for(now) < tolerated) return std::nullopt;
+  if (member == raft_.options().self) return Lapse::kNotKeepingUp;
+  if (!responds(now, member)) return Lapse::kSilent;
+  return peer(member)->denies_match ? Lapse::kForgetful : Lapse::kNotKeepingUp;
+}
+
+LogIndex MemberHealth::stored_by(NodeId member) const {
+  if (member == raft_.options().self) return raft_.status().durable;
+  const raft::Peer* const found = peer(member);
+  return found == nullptr ? LogIndex() : found->match;
+}
+
+bool MemberHealth::is_current(Instant now, NodeId member) const {
+  const Member* const listed = raft_.membership().find(member);
+  if (listed == nullptr || !responds(now, member)) return false;
+  const raft::Peer& found = *peer(member);
+  if (listed->role == MemberRole::kVoter && !raft::counts_as_voter(found, listed->incarnation)) return false;
+  return !found.denies_match && (found.keeping_up_since != kNever || found.match >= raft_.commit());
 }
 
 bool MemberHealth::responds(Instant now, NodeId member) const {

@@ -3,6 +3,7 @@
 // a pause says nothing about one member.
 #pragma once
 
+#include <cstdint>
 #include <map>
 #include <optional>
 #include <set>
@@ -11,6 +12,13 @@
 #include "raft/raft.h"
 
 namespace conclave::node {
+
+// Why a member is of no use to the quorum.
+enum class Lapse : uint8_t {
+  kSilent,
+  kForgetful,  // it lacks entries that the same process has acknowledged
+  kNotKeepingUp,
+};
 
 class MemberHealth {
  public:
@@ -33,6 +41,9 @@ class MemberHealth {
   [[nodiscard]] Duration leading_for(Instant now) const { return now - role_since_; }
   // Returns how long the member has kept up with the log, or nullopt if it does not now.
   [[nodiscard]] std::optional<Duration> up_for(Instant now, NodeId member) const;
+  // Returns why the member, which may be this server, has been of no use for some seconds. It writes no probe, so it
+  // learns of a disk that hangs only with the next entry.
+  [[nodiscard]] std::optional<Lapse> lapse_of(Instant now, NodeId member) const;
   // Returns whether the member has answered this leader within an election timeout.
   [[nodiscard]] bool responds(Instant now, NodeId member) const;
   // Returns null for this server and for a stranger.
@@ -41,11 +52,15 @@ class MemberHealth {
  private:
   struct Timers {
     Duration down{};
+    LogIndex stored;
+    Duration stuck{};  // how long `stored` has stood still before the end of this leader's log
     Duration gone{};
     Duration saved_gone{};  // the record's value when it was last seen
     LogIndex permit_granted_at;
     Duration permit_age{};
   };
+  [[nodiscard]] LogIndex stored_by(NodeId member) const;
+  [[nodiscard]] bool is_current(Instant now, NodeId member) const;
   [[nodiscard]] Timers timers_of(NodeId member) const;
 
   const raft::Raft& raft_;

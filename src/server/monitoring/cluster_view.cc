@@ -127,6 +127,7 @@ class ViewBuilder {
   // A connection proves little. A member helps the quorum only if it has its data and stores what the leader sends.
   void check_replication(const Member& member, v1::ServerStatus& server) {
     if (!server.condition().unreadable_data().empty()) return count_as_down(server, "it cannot read its data", "");
+    if (!server.condition().lost_file().empty()) return count_as_down(server, "it has lost its files", "");
     const raft::Raft& raft = inputs_.replica->raft();
     const auto peer = std::ranges::find(raft.peers(), member.id, &raft::Peer::id);
     const bool is_known = peer != raft.peers().end();
@@ -135,29 +136,39 @@ class ViewBuilder {
             ? !raft.status().voter
             : is_known && peer->boot.value() != 0 && !raft.membership().is_voter(member.id, peer->incarnation);
     if (inputs_.generation.has_no_data(member.id) || (member.role == MemberRole::kVoter && has_other_incarnation)) {
-      return count_as_down(server, "it has none of the cluster's data",
+      return count_as_down(server,
+                           inputs_.generation.has_no_data(member.id) ? "it has none of the cluster's data"
+                                                                     : "its directory lacks what it has acknowledged",
                            raft.leader().is_set()
                                ? "The leader admits it automatically, and sends it the data."
                                : "Its volume is not mounted, or has been emptied or rolled back. Only a leader can "
-                                 "admit it anew, and that needs a majority with data.");
+                                 "admit it anew, and that needs a majority with data. If it has run without its "
+                                 "volume, its newer directory may be hidden below the mount point.");
     }
-    if (!view_.is_leaders_view() || !is_known) return;
-    const Instant last_response = peer->has_responded ? peer->last_response_at : inputs_.leads_since;
-    const bool is_silent = inputs_.now - last_response > kPeerSilenceTimeout;
-    // A server whose disk hangs still reports its condition. It answers heartbeats too, until it must store a new term.
-    const Duration write = std::chrono::microseconds(server.condition().disk_us());
-    const bool has_hanging_disk = is_silent ? server.condition().disk_us() >= kSlowDiskMicroseconds
-                                            : write > kPeerSilenceTimeout && peer->match < raft.commit();
-    if (has_hanging_disk) {
+    if (!view_.is_leaders_view()) return;
+    if (const auto lapse = inputs_.replica->upkeep().health().lapse_of(inputs_.now, member.id)) explain(*lapse, server);
+  }
+
+  // What the server says of its disk only chooses the words.
+  void explain(node::Lapse lapse, v1::ServerStatus& server) {
+    if (lapse == node::Lapse::kForgetful) {
+      count_as_down(server, "it has forgotten entries that it had acknowledged",
+                    "Its machine was probably put back to a snapshot. Start any other server that is down. Then "
+                    "restart this one, and the leader admits it anew.");
+    } else if (server.condition().disk_us() >= 2 * kSlowDiskMicroseconds) {
       count_as_down(server, "its disk hangs",
                     "Check its disk and the kernel's log. It catches up by itself once the write ends. If the disk is "
                     "broken and the others have a quorum without it, start it with an empty directory on another.");
-    } else if (is_silent) {
+    } else if (lapse == node::Lapse::kSilent) {
       count_as_down(
           server, "it does not answer the leader",
           "Read its log. If a copy of its directory has run elsewhere, stop that copy and restart the server.");
-    } else if (server.condition().disk_full() && peer->match < raft.commit()) {
+    } else if (server.condition().disk_full()) {
       count_as_down(server, "it cannot store entries", "Free some space on its disk.");
+    } else {
+      count_as_down(
+          server, "it has not caught up",
+          "It catches up by itself. If this lasts, check its disk and its links to the others, and read its log.");
     }
   }
 

@@ -29,7 +29,6 @@ struct ViewInputs {
   std::span<const api::RoundTripMetrics> round_trips;
   const StatusExchange& status_exchange;
   const Generation& generation;
-  Instant leads_since;  // meaningful only while this server leads
   v1::ServerCondition own;
   std::span<const api::Alarm> alarms;
   MemoryCondition memory{};

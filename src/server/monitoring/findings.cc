@@ -12,6 +12,7 @@
 #include <fmt/ranges.h>
 
 #include "node/membership/spare_zones.h"
+#include "server/monitoring/directory_findings.h"
 #include "server/monitoring/zones.h"
 
 namespace conclave::server {
@@ -111,9 +112,8 @@ class Diagnosis {
     if (inputs_.waits_for != StartupWait::kNothing) check_startup();
     if (inputs_.waits_for == StartupWait::kNothing || inputs_.waits_for == StartupWait::kSecondCluster) check_quorum();
     for (const v1::ServerStatus& server : view_.servers()) {
-      if (server.is_down()) {
-        report_down_server(server);
-      } else if (server.entries_behind() >= kFarBehindEntries) {
+      if (server.is_down()) report_down_server(server);
+      if (is_reporting(server) && !has_unusable_directory(server) && server.entries_behind() >= kFarBehindEntries) {
         add_finding(kWarning, "behind",
                     fmt::format("{} is {} entries behind the leader", server.name(), server.entries_behind()),
                     "It catches up automatically. If the number does not fall, its disk is slow or full.");
@@ -227,11 +227,17 @@ class Diagnosis {
     }
     const std::string count =
         fmt::format("{} of {} members {}", down.size(), view_.voters(), down.size() == 1 ? "is" : "are");
-    if (unheard.size() < lacking) {
-      return add_finding(kCritical, "no_quorum",
-                         fmt::format("{} down: {}. Nothing can be written", count, fmt::join(names, ", ")),
-                         "Follow the advice for each of them. If their data is lost for good, stop all servers and run "
-                         "`conclave recover plan DIRECTORIES` on those that are left.");
+    const bool is_memory_needed = std::ranges::any_of(down, [this](const v1::ServerStatus* server) {
+      return is_reporting(*server) && !server->condition().lost_file().empty();
+    });
+    if (unheard.size() < lacking || is_memory_needed) {
+      return add_finding(
+          kCritical, "no_quorum", fmt::format("{} down: {}. Nothing can be written", count, fmt::join(names, ", ")),
+          is_memory_needed
+              ? "Stop no server before you have saved a snapshot. Follow the advice for each of them."
+              : "Follow the advice for each of them. If they have run on newer directories, stop all servers, and "
+                "start each on its newest: that loses nothing. Only if their data is lost for good, stop all servers "
+                "and run `conclave recover plan DIRECTORIES` on those that are left.");
     }
     add_finding(
         kCritical, "no_quorum",
@@ -372,7 +378,7 @@ class Diagnosis {
   }
 
   void report_down_server(const v1::ServerStatus& server) {
-    if (cannot_read_data(server)) return;
+    if (is_reporting(server) && has_unusable_directory(server)) return;
     // The others form a working cluster that refuses this server, so they need no remedy.
     using enum StartupWait;
     const StartupWait wait = inputs_.waits_for;
@@ -426,9 +432,9 @@ class Diagnosis {
     return fmt::format("Start it again, or read its log and check the network. If it is lost for good: `{}`.", command);
   }
 
-  [[nodiscard]] bool cannot_read_data(const v1::ServerStatus& server) const {
-    return !server.condition().unreadable_data().empty() &&
-           (!server.is_down() || is_running_without_replicating(server));
+  // The last report of a server that is not heard says nothing about the present.
+  [[nodiscard]] bool is_reporting(const v1::ServerStatus& server) const {
+    return !server.is_down() || is_running_without_replicating(server);
   }
 
   [[nodiscard]] bool has_majority_with_space() const {
@@ -466,19 +472,8 @@ class Diagnosis {
 
   void check_server_health(const v1::ServerStatus& server) {
     const v1::ServerCondition& condition = server.condition();
-    if (cannot_read_data(server)) {
-      const Advice advice = advice_for(StartupWait::kReadableData, server.name());
-      add_finding(view_.has_quorum() ? kWarning : kCritical, advice.finding,
-                  fmt::format("{}: {}", advice.problem, condition.unreadable_data()), advice.remedy);
-    }
-    if (condition.lacks_join() && view_.servers_size() > 1) {
-      add_finding(
-          kNote, "join_missing",
-          fmt::format("{} has no --join, so it could found a second cluster if it lost its disk", server.name()),
-          "Give it a --join that names all members. That takes effect at its next start.");
-    }
-    // The last report of a server that is not heard says nothing about the present.
-    const bool is_heard = !server.is_down() || is_running_without_replicating(server);
+    const bool is_heard = is_reporting(server);
+    for (v1::Finding& finding : directory_findings(view_, server, is_heard)) findings_.push_back(std::move(finding));
     check_disk_space(server, is_heard);
     if (condition.disk_us() >= kSlowDiskMicroseconds && is_heard) {
       add_finding(

@@ -35,6 +35,18 @@ bool PeerDirectory::has_name(std::string_view name) const {
   return name == self_name_ || std::ranges::count(peers_to_link(), name, &net::PeerAddress::name) > 0;
 }
 
+bool PeerDirectory::is_join_list_outdated() const {
+  if (!is_member_with_leader()) return false;
+  const std::vector<net::PeerAddress> peers = peers_to_link();
+  return !peers.empty() && std::ranges::none_of(peers, [this](const net::PeerAddress& peer) {
+    const auto entry = std::ranges::find(join_list_, peer.name, &JoinEntry::name);
+    if (entry == join_list_.end()) return false;
+    // A successor may have taken over the name, at another address.
+    return peer.id == node_id_of(entry->name) || peer.id == node_id_from_address(*entry) ||
+           (peer.host == entry->host && peer.port == entry->port);
+  });
+}
+
 const JoinEntry* PeerDirectory::join_entry_of(NodeId id) const {
   // The name comes first, because another member may run at the address from which this one has its id.
   auto found = std::ranges::find(join_list_, name_of(id), &JoinEntry::name);

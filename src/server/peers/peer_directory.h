@@ -40,6 +40,8 @@ class PeerDirectory {
   [[nodiscard]] std::string name_of(NodeId id) const;
   // Returns whether this server or one of its peers has this name.
   [[nodiscard]] bool has_name(std::string_view name) const;
+  // Returns whether there are other members, and --join leads to none of them.
+  [[nodiscard]] bool is_join_list_outdated() const;
   // While a snapshot is loading, the applied state is older than every configuration that Raft still knows.
   [[nodiscard]] const Membership& applied_membership() const;
 
