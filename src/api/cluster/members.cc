@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "conclave/v1/cluster.pb.h"
 #include "keyspace/commands/internal_command.h"
 #include "net/tcp/address.h"
 
@@ -25,6 +26,15 @@ etcdserverpb::Member to_member(const MemberAttributes& attributes) {
 
 MemberAttributes own_attributes(const ServiceOptions& options) {
   return {.id = options.self, .name = options.name, .peer_urls = options.peer_urls, .client_urls = options.client_urls};
+}
+
+// To the core, such a member has a full disk. Only its own report tells the two apart.
+bool has_lost_files(const ServiceOptions& options, std::string_view name) {
+  if (!options.own_view) return false;
+  const v1::StatusResponse view = options.own_view();
+  return std::ranges::any_of(view.servers(), [name](const v1::ServerStatus& server) {
+    return server.name() == name && !server.condition().lost_file().empty();
+  });
 }
 
 std::string describe_obstacle(node::ObstacleKind kind, std::string_view name) {
@@ -120,7 +130,11 @@ std::string describe_change_obstacles(Context& context) {
         kind == node::ObstacleKind::kHasPermit ? upkeep.record().permit_of(id) : nullptr;
     const bool is_overdue = permit != nullptr && upkeep.health().is_overdue(*permit);
     if (!text.empty()) text += ", ";
-    text += is_overdue ? name + " has an overdue permit" : describe_obstacle(kind, name);
+    if (kind == node::ObstacleKind::kDiskFull && has_lost_files(context.options(), name)) {
+      text += name + " has lost its files";
+    } else {
+      text += is_overdue ? name + " has an overdue permit" : describe_obstacle(kind, name);
+    }
   }
   return text;
 }

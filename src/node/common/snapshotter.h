@@ -38,6 +38,7 @@ class Snapshotter {
   void on(Instant now, const SnapshotStored& result);
   void on(Instant now, const SnapshotNotStored&);
   void on(Instant now, const SnapshotVerified& result);
+  void on(const SpaceMeasured& result);
 
   // Reads the chunk that `message` describes from disk, and then sends the message.
   void send_chunk(const raft::Message& message);
@@ -46,7 +47,6 @@ class Snapshotter {
   void on_snapshot_data_received(const raft::Output& output);
   void on(Instant now, const ChunkStored& result);
   // Starts loading a received snapshot once the log has durably recorded it.
-  void on(const SpaceMeasured& result);
   void on_persisted(const WritePersisted& result);
   // Called when a snapshot has been loaded. Returns true if it should replace the keyspace.
   bool finish_install(const SnapshotMetadata& metadata);
