@@ -52,6 +52,8 @@ void Raft::handle(const Header& header, const Hello& hello) {
       // The data directory is older than data that this server has acknowledged (docs/internals/faults.md, D13).
       REACHED(rolled_back_detected);
       take_new_identity(StateCertainty::kRolledBack);
+      // Without a leader it would send nothing more, and the others would go on counting it as a voter.
+      for (const Peer& each : peers_) send(each.id, Hello{.last = log_.last()});
       return;
     }
   }

@@ -168,7 +168,7 @@ void Raft::on(const LinkUp& input) {
     peer->probe_sent = false;
     peer->chunk_in_flight = false;
     send_appends(*peer);
-  } else if (!identity_proven_ && !peer->hello_answered) {
+  } else if ((!identity_proven_ && !peer->hello_answered) || certainty_ == StateCertainty::kRolledBack) {
     send(input.peer, Hello{.last = state_.log().last()});
   }
 }

@@ -28,7 +28,7 @@ MemberAttributes own_attributes(const ServiceOptions& options) {
   return {.id = options.self, .name = options.name, .peer_urls = options.peer_urls, .client_urls = options.client_urls};
 }
 
-// To the core, such a member has a full disk. Only its own report tells the two apart.
+// To the core, such a member is silent or has a full disk. Only its own report tells why.
 bool has_lost_files(const ServiceOptions& options, std::string_view name) {
   if (!options.own_view) return false;
   const v1::StatusResponse view = options.own_view();
@@ -130,7 +130,7 @@ std::string describe_change_obstacles(Context& context) {
         kind == node::ObstacleKind::kHasPermit ? upkeep.record().permit_of(id) : nullptr;
     const bool is_overdue = permit != nullptr && upkeep.health().is_overdue(*permit);
     if (!text.empty()) text += ", ";
-    if (kind == node::ObstacleKind::kDiskFull && has_lost_files(context.options(), name)) {
+    if (permit == nullptr && has_lost_files(context.options(), name)) {
       text += name + " has lost its files";
     } else {
       text += is_overdue ? name + " has an overdue permit" : describe_obstacle(kind, name);
