@@ -373,7 +373,7 @@ class Raft {
   ReadId last_acknowledged_round_;
 
   // Reads and the clock lease.
-  Ring<PendingRead> pending_reads_;  // empty unless this server is the leader
+  Ring<PendingRead> pending_reads_;             // empty unless this server is the leader
   std::vector<ForwardedRead> forwarded_reads_;  // oldest first
   Instant read_retry_at_;
   ReadId last_read_id_;

@@ -56,8 +56,8 @@ struct LogOptions {
 };
 
 struct Space {
-  uint64_t live_bytes = 0;   // the size of the segments in use
-  uint64_t spare_bytes = 0;  // the size of the spare segments
+  uint64_t live_bytes = 0;           // the size of the segments in use
+  uint64_t spare_bytes = 0;          // the size of the spare segments
   uint64_t missing_spare_bytes = 0;  // what a full log needs to accept all writes again
   uint32_t live_segments = 0;
   uint32_t spare_segments = 0;

@@ -163,11 +163,11 @@ struct SpaceMeasured {
   uint64_t segment_bytes = 0;
   uint64_t free_bytes = 0;
   size_t snapshot_count = 0;
-  uint64_t unfinished_snapshot_bytes = 0;  // of those that are being written or received
-  uint64_t missing_spare_bytes = 0;        // see wal::Space
-  uint64_t incoming_snapshot_bytes = 0;    // the whole size of one that is being received
-  bool has_surplus_spare = false;          // the log accepts all writes with one fewer
-  bool has_snapshot_failed = false;        // the last one did not fit
+  uint64_t unfinished_snapshot_bytes = 0;     // of those that are being written or received
+  uint64_t missing_spare_bytes = 0;           // see wal::Space
+  uint64_t incoming_snapshot_bytes = 0;       // the whole size of one that is being received
+  bool has_surplus_spare = false;             // the log accepts all writes with one fewer
+  bool has_snapshot_failed = false;           // the last one did not fit
   std::optional<LogIndex> newest_snapshot{};  // zero if there is none, and unset if they could not be listed
 };
 // Answers KeepOnlySnapshotJob.
