@@ -64,9 +64,14 @@ Result<std::vector<std::string>> names_in_directory(env::Disk& disk) {
   return names;
 }
 
-Result<std::unique_ptr<env::File>> recreate_file(env::Disk& disk, const std::string& path) {
+Status remove_partial_file(env::Disk& disk, const std::string& path) {
   Status removed = disk.remove(path);
-  if (!removed && removed.error().code != ErrorCode::kNotFound) return std::unexpected(std::move(removed).error());
+  if (!removed && removed.error().code == ErrorCode::kNotFound) return {};
+  return removed;
+}
+
+Result<std::unique_ptr<env::File>> recreate_file(env::Disk& disk, const std::string& path) {
+  RETURN_IF_ERROR(remove_partial_file(disk, path));
   return disk.open(path, {.mode = env::OpenMode::kCreate});
 }
 
@@ -219,7 +224,7 @@ Result<SnapshotName> SnapshotWriter::finish() {
 
 Status SnapshotWriter::abandon() {
   file_.reset();
-  return disk_.remove(unfinished_path(name_));
+  return remove_partial_file(disk_, unfinished_path(name_));
 }
 
 Result<std::unique_ptr<SnapshotReader>> SnapshotReader::open(env::Disk& disk, const SnapshotName& name) {
@@ -502,7 +507,7 @@ Result<SnapshotName> SnapshotReceiver::finish() {
 Status SnapshotReceiver::abandon() {
   reader_.reset();
   file_.reset();
-  return disk_.remove(receiving_path(name_));
+  return remove_partial_file(disk_, receiving_path(name_));
 }
 
 }  // namespace conclave::wal

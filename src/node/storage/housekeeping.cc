@@ -97,6 +97,7 @@ Status Housekeeping::run(const SnapshotContentJob& job, std::vector<StorageResul
 Status Housekeeping::finish_snapshot(GroupId group, std::vector<StorageResult>& results) {
   if (const auto name = snapshots_in_progress_.at(group).writer->finish(); !name) {
     if (name.error().code == ErrorCode::kNoSpace) return handle_snapshot_out_of_space(group, results);
+    if (name.error().code == ErrorCode::kNotFound) return give_up_snapshot(group, results);
     return std::unexpected(name.error());
   }
   space_gauge_.set_snapshot_out_of_space(false);
@@ -260,10 +261,10 @@ Result<bool> Housekeeping::step(VerifySnapshotTask& task, std::vector<StorageRes
       return true;
     }
     if (code != ErrorCode::kMalformed && code != ErrorCode::kForeign && code != ErrorCode::kVersion &&
-        code != ErrorCode::kUnreadable) {
+        code != ErrorCode::kUnreadable && code != ErrorCode::kNotFound) {
       return over;
     }
-    // The file failed verification and was deleted, so restart the transfer.
+    // The file was deleted, by a failed verification or by an operator, so restart the transfer.
     REACHED(storage_transfer_was_bad);
     stored.complete = false;
     stored.offset = 0;

@@ -477,6 +477,20 @@ TEST(Storage, AnUnfinishedTransferGoesWithTheNextSnapshot) {
   EXPECT_EQ(server.disk->list("snapshots")->size(), 2U);
 }
 
+TEST(Storage, APartialSnapshotThatSomebodyDeletesIsBegunAgain) {
+  Server server(1);
+  server.bootstrap();
+  const SnapshotMetadata sent{.last = {.term = Term(2), .index = LogIndex(5)}, .membership = Server::membership()};
+  ChunkStoreJob chunk{.group = kStoredGroup, .from = NodeId(2), .metadata = sent, .total = 2, .bytes = "x"};
+  server.finish(chunk);
+  server.finish(SnapshotBeginJob{.group = kStoredGroup, .metadata = sent});
+  std::filesystem::remove_all(server.file("snapshots"));
+  chunk.offset = 1;
+  EXPECT_EQ(std::get<ChunkStored>(server.finish(chunk).at(0)).offset, 0U);
+  server.finish(SnapshotContentJob{.group = kStoredGroup, .content = "x", .last = true});
+  server.take_snapshot(2, 6);
+}
+
 TEST(Storage, TheLogIsMeasuredWithItsPaddingAlsoAfterARestart) {
   Server server(1);
   server.bootstrap();
