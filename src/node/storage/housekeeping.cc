@@ -180,6 +180,12 @@ bool Housekeeping::has_task_for_snapshot(GroupId group, const SnapshotMetadata& 
 
 Status Housekeeping::run(const ChunkStoreJob& job, std::vector<StorageResult>& results) {
   if (has_task_for_snapshot(job.group, job.metadata)) return {};
+  if (incoming_snapshots_[job.group].receiver == nullptr && job.metadata.last.index > LogIndex()) {
+    // A restart may have left part of an older snapshot, in the space that this one needs.
+    SnapshotMetadata older = job.metadata;
+    older.last.index = LogIndex(older.last.index.value() - 1);
+    RETURN_IF_ERROR(remove_overtaken_transfers(job.group, older));
+  }
   IncomingSnapshot& receiving = incoming_snapshots_[job.group];
   if (receiving.receiver == nullptr || receiving.metadata.last != job.metadata.last) {
     if (receiving.receiver != nullptr) RETURN_IF_ERROR(receiving.receiver->abandon());

@@ -491,6 +491,19 @@ TEST(Storage, APartialSnapshotThatSomebodyDeletesIsBegunAgain) {
   server.take_snapshot(2, 6);
 }
 
+TEST(Storage, ATransferFromBeforeARestartMakesRoomForANewerOne) {
+  Server server(1);
+  server.bootstrap();
+  for (const uint64_t index : {5, 6}) {
+    server.start();
+    const SnapshotMetadata sent{.last = {.term = Term(2), .index = LogIndex(index)},
+                                .membership = Server::membership()};
+    server.finish(
+        ChunkStoreJob{.group = kStoredGroup, .from = NodeId(2), .metadata = sent, .total = 100, .bytes = "x"});
+    EXPECT_EQ(server.disk->list("snapshots")->size(), 1U);
+  }
+}
+
 TEST(Storage, TheLogIsMeasuredWithItsPaddingAlsoAfterARestart) {
   Server server(1);
   server.bootstrap();
