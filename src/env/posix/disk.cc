@@ -147,7 +147,7 @@ class PosixLock final : public DirectoryLock {
 Result<std::unique_ptr<PosixDisk>> PosixDisk::open_directory(const std::string& path) {
   const int descriptor = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (descriptor < 0) return fail_errno("open", path, errno);
-  return std::unique_ptr<PosixDisk>(new PosixDisk(descriptor));
+  return std::unique_ptr<PosixDisk>(new PosixDisk(descriptor, path));
 }
 
 PosixDisk::~PosixDisk() {
@@ -238,6 +238,11 @@ Result<uint64_t> PosixDisk::free_bytes() {
 
 Result<uint64_t> PosixDisk::file_id(std::string_view path) {
   struct stat status{};
+  // If another directory has taken this one's name, the next start will not find these files.
+  if (struct stat named{}; ::stat(path_.c_str(), &named) == 0 && ::fstat(descriptor_, &status) == 0 &&
+                           (named.st_ino != status.st_ino || named.st_dev != status.st_dev)) {
+    return fail(ErrorCode::kNotFound, "{} has been replaced", path_);
+  }
   if (fstatat(descriptor_, null_terminated(path).c_str(), &status, 0) != 0) return fail_errno("stat", path, errno);
   return status.st_ino;
 }

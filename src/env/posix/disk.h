@@ -2,6 +2,7 @@
 
 #include <memory>
 #include <string>
+#include <utility>
 
 #include "env/disk.h"
 
@@ -28,8 +29,9 @@ class PosixDisk final : public Disk {
   [[nodiscard]] Result<uint64_t> file_id(std::string_view path) override;
 
  private:
-  explicit PosixDisk(int descriptor) : descriptor_(descriptor) {}
+  PosixDisk(int descriptor, std::string path) : descriptor_(descriptor), path_(std::move(path)) {}
   int descriptor_;
+  std::string path_;
 };
 
 }  // namespace conclave::env

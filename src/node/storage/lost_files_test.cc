@@ -97,6 +97,17 @@ TEST_F(LostFiles, AReplacedSegmentIsNoticedBeforeItIsSealed) {
   EXPECT_LT(acknowledged_, appended_);
 }
 
+TEST_F(LostFiles, TheDirectoryMayBeRenamedButNotReplacedByACopy) {
+  const std::filesystem::path old = root_.string() + ".old";
+  std::filesystem::rename(root_, old);
+  EXPECT_EQ(lost_a_second_later(), "");
+  std::filesystem::copy(old, root_, std::filesystem::copy_options::recursive);
+  EXPECT_EQ(lost_a_second_later(), first_);
+  std::filesystem::remove_all(root_);
+  std::filesystem::rename(old, root_);
+  EXPECT_EQ(lost_a_second_later(), "");
+}
+
 TEST_F(LostFiles, AnErrorProvesNothingEitherWay) {
   disk_.fails = true;
   EXPECT_EQ(lost_a_second_later(), "");
