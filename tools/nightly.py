@@ -71,7 +71,7 @@ def code_below(folder: str) -> tuple[str, ...]:
         unvisited = {below for each in unvisited for below in ALLOWED.get(each, ())} - reached
     if "server" in reached:
         reached.add("console")
-    return (*BUILD_FILES, *sorted("sim/" if each == "sim" else f"src/{each}/" for each in reached))
+    return (*BUILD_FILES, *sorted(f"{each}/" if each in ("sim", "proto") else f"src/{each}/" for each in reached))
 
 
 def sanitizer_steps(preset: str) -> Iterator[Step]:

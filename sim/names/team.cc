@@ -34,7 +34,8 @@ void send_next_of(World& world, NodeCluster& cluster, const std::shared_ptr<Team
   if (set_up->calls.empty()) return set_up->done();
   const auto on_answer = [set_up, left = set_up->calls.size()](const NodeResponse& answer) {
     const bool has_effect = answer.is_ok() || answer.reason == reason::kNamespaceExists ||
-                            keyspace::error_text(answer.error).ends_with("already exists");
+                            answer.error == keyspace::ErrorId::kUserExists ||
+                            answer.error == keyspace::ErrorId::kRoleExists;
     if (has_effect && set_up->calls.size() == left) set_up->calls.pop_front();
   };
   cluster.call(cluster.pick_server(), set_up->calls.front().first, *set_up->calls.front().second, on_answer);
