@@ -10,7 +10,7 @@ conclave_library(conclave_cli
 # The load generator is fully optimised, because its speed is part of what it measures.
 conclave_library(conclave_load_generator
   SOURCES bench/bench.cc bench/bench_loads.cc bench/bench_queue.cc bench/bench_sessions.cc bench/histogram.cc
-  DEPENDS conclave_cli)
+  DEPENDS conclave_cli conclave_server)
 conclave_test(cli_test
   SOURCES bench/histogram_test.cc cli_test.cc framework/config_test.cc process/process_test.cc
   DEPENDS conclave_load_generator)

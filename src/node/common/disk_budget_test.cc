@@ -12,8 +12,8 @@ class DiskBudgetTest : public ::testing::Test {
   static constexpr uint64_t kSegment = wal::kSegmentBytesDefault;
 
   void SetUp() override { group_.elect(); }
-  void measure_for(int seconds) {
-    for (; seconds > 0; --seconds) {
+  void measure_for(int count) {
+    for (; count > 0; --count) {
       group_.replica(1).on_storage(group_.now, space_);
       group_.advance(std::chrono::seconds(1));
     }
