@@ -73,6 +73,8 @@ void Queues::on_event(Instant now, const keyspace::Version& event, bool expired)
   } else if (!event.is_tombstone()) {
     found->second.starts.record_start(now);
   } else if (expired && before != nullptr && !consumers_.is_excused(now, LeaseId(before->lease()))) {
+    // The session may have lost tasks unseen, in a queue that is being read, and this one would seem to have run alone.
+    if (is_listing_queues_ || !owners_to_load_.empty()) return queue_change(std::move(changed));
     REACHED(queue_task_lost);
     const std::string worker(before->value());
     const WorkerFailures::Who lost{LeaseId(before->lease()), worker};
