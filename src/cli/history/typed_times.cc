@@ -339,7 +339,11 @@ Result<TypedTime> parse_day_and_time(std::string_view typed, TimeScanner text, i
 Result<TypedTime> parse_span(std::string_view typed, const std::string& first, const std::string& last,
                              int64_t now_ms) {
   const auto zone_in = [](const std::string& end) {
-    return end.substr(std::min(end.find(' ', end.find(':')), end.size()));
+    std::string rest = end.substr(std::min(end.find(' ', end.find(':')), end.size()));
+    for (const std::string_view half_day : {" am", " pm", " a.m.", " p.m."}) {
+      if ((rest + ' ').starts_with(std::string(half_day) + ' ')) return rest.substr(half_day.size());
+    }
+    return rest;
   };
   const std::string with_zone = zone_in(first).empty() ? first + zone_in(last) : first;
   ASSIGN_OR_RETURN(const TypedTime from, parse_day_and_time(typed, TimeScanner(with_zone), now_ms));
