@@ -42,12 +42,12 @@ await 1 'tolerates 1' conclave status
 show conclave status
 
 heading "1. A lock. Three jobs want it, one holds it at a time, and each gets a higher fencing token."
-script backup 'echo "  $1 job: token $CONCLAVE_TOKEN"; until [ -e go-on ]; do sleep 0.05; done'
 lock_jobs=()
 for name in first second third; do
-  conclave lock backup -- ./backup $name 2> /dev/null &
+  script $name-job 'echo "  $1 job: token $CONCLAVE_TOKEN"; until [ -e go-on ]; do sleep 0.05; done'
+  conclave lock backup -- ./$name-job $name 2> /dev/null &
   lock_jobs+=($!)
-  await 1 "backup $name" conclave locks backup
+  await 1 $name-job conclave locks backup
 done
 show conclave locks backup
 
