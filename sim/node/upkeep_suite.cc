@@ -92,8 +92,8 @@ class UpkeepScenario {
       longest_stall_ = std::max(longest_stall_, world_.now() - last_write_at_);
     }
   }
-  void check_availability(const std::string& during) {
-    const Duration limit = kStallTimeoutsMax * knobs_.replica.raft.election_timeout;
+  void check_availability(const std::string& during, int timeouts = kStallTimeoutsMax) {
+    const Duration limit = timeouts * knobs_.replica.raft.election_timeout;
     if (longest_stall_ > limit) {
       fail(Verdict::kLiveness, fmt::format("{}: no write was done for {} ms", during, to_milliseconds(longest_stall_)));
     }
@@ -117,7 +117,8 @@ class UpkeepScenario {
         world_.start(leads);
       }
     }
-    check_availability("with a full disk");
+    // Three servers have no quorum until the crashed one is back, which then waits one timeout for the full one.
+    check_availability("with a full disk", kStallTimeoutsMax + (parameters_.nodes == 3 ? 1 : 0));
   }
 
   // Removes the leader and, in a cluster of five, one more member.

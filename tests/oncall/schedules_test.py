@@ -34,10 +34,13 @@ class Schedules(Advice):
         wait_until("it fires", lambda: self.json("schedules", "s")["runs"] != before, pause=0.2)
 
     def test_advice_for_schedule_blocked(self):
-        self.conclave("schedule", "create", "s", "@every 1s", "--queue", "q", "--overlap", "allow")
         (self.directory / "password").write_text("secret")
         self.conclave("auth", "init", "--new-password-file", "password")
         self.environment |= {"CONCLAVE_USER": "root", "CONCLAVE_PASSWORD": "secret"}
+        self.conclave("user", "add", "creator", "--new-password-file", "password")
+        self.conclave("user", "grant", "creator", "root")
+        self.conclave("schedule", "create", "s", "@every 1s", "--queue", "q", "--overlap", "allow", "--user", "creator")
+        self.conclave("user", "delete", "creator")
         take_over, = self.advice_for("schedule_blocked")
         self.type(take_over)
         self.wait_healed("schedule_blocked")

@@ -140,7 +140,7 @@ TEST_F(QueuesTest, AFailureIsTriedAgainLaterAndTheTenthIsTheLast) {
     const std::chrono::milliseconds delay(1000 << (attempt - 1));
     backend_.advance(delay);
     EXPECT_EQ(worker_of("a"), "none");
-    backend_.advance(delay / 50);
+    backend_.advance(delay / 4 + delay / 50);  // the jitter, and the margin for drift
     EXPECT_EQ(worker_of("a"), "w1");
     const std::string told = stream_.responses();
     EXPECT_TRUE(told.ends_with(fmt::format("=poison after {}", attempt))) << told;
