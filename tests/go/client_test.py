@@ -16,8 +16,8 @@ from harness.guides import check_mailer
 
 HERE = ROOT / "tests/go"
 
-# Vetting these compiles all of etcd's server, or of CoreDNS.
-LARGE_MODULES = {"tests/robustness/go", "tests/discovery/go", "tools/etcd"}
+# Vetting these compiles all of etcd's server, of CoreDNS or of Kubernetes' client.
+LARGE_MODULES = {"clients/go/kubelock", "tests/robustness/go", "tests/discovery/go", "tools/etcd"}
 
 
 def modules_of_the_tree():
