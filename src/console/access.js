@@ -1,4 +1,4 @@
-// What the user may see and do, so that pages can leave out what the server would refuse. Only the server enforces it.
+// What the user may see and do, so that pages can leave out what the server would refuse.
 import { account, updateAccount } from './account.js';
 import { ApiError, readRarely, settings } from './api.js';
 import { prefixEnd, toBytes } from './bytes.js';
@@ -106,12 +106,12 @@ export function mayChange(name) {
 	return mayUseAll('write', `${name}/`);
 }
 
-/** Whether the user may end a session and read its keys. Apart from monitors, users see only such sessions. @param {Session} session */
+/** Whether the user may read a session's keys. Only monitors see other sessions. @param {Session} session */
 export function mayUseSession({ user = '' }) {
 	return isRoot() || !seesAll() || (Boolean(user) && atob(user) === toBytes(account.user));
 }
 
-/** A monitor who belongs to a team may end its sessions too. Only the server knows which those are. @param {Session} session */
+/** A team's monitor may end the team's sessions. @param {Session} session */
 export function mayEndSession(session) {
 	return mayUseSession(session) || access.namespaces.some(({ name }) => account.rights?.permissions?.some(({ role }) => role === name));
 }

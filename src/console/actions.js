@@ -1,4 +1,4 @@
-// Buttons that change the cluster, the dialog that asks first, and the message that tells what happened.
+// Buttons that change the cluster, their dialog, and the outcome's message.
 import { ApiError, call, settings } from './api.js';
 import { byId, h, patch } from './dom.js';
 import { refreshAll } from './poll.js';
@@ -29,12 +29,12 @@ export function tickField(name, label) {
 	return h('label.tick', h('input', { name, type: 'checkbox' }), label);
 }
 
-/** Says what a break without an overlap costs, or why there is none. @param {string} name @param {string} [token] */
+/** Says what a safe break costs, or why there is none. @param {string} name @param {string} [token] */
 export function planBreak(name, token) {
 	return call('/v1/lock/break', { name, token, dry_run: true }).then(
-		({ also_ends: more, only_asks: onlyAsks }) => (onlyAsks
-			? 'If it does not, this fails, because you may not end its session.'
-			: `If it does not, its session ends${more ? `, and with it ${more}` : ''}.`),
+		({ also_ends: more, only_asks: onlyAsks }) => `If it does not, ${onlyAsks
+			? 'this fails, because you may not end its session'
+			: `its session ends${more ? `, and with it ${more}` : ''}`}.`,
 		(error) => `Waiting for it is not possible now. ${messageOf(error)}`);
 }
 

@@ -72,7 +72,6 @@ function electionDetail(election) {
 
 /** @param {Election} election */
 async function handOver({ name, leader, leader_description: description, candidates = [] }) {
-	const text = await planBreak(name, leader?.token);
 	const names = new Map(candidates.map((candidate) => [candidate.session, candidate.description || hex(candidate.session)]));
 	ask({
 		title: `Hand over ${name}`,
@@ -81,7 +80,7 @@ async function handOver({ name, leader, leader_description: description, candida
 				'Only the token protects what it writes.'),
 			selectField('to', 'New leader', [...names]),
 			textField('reason', 'Reason, for the leader and the log'),
-			tickField('wait', `Instead, give it one TTL to stop. ${text}`),
+			tickField('wait', `Instead, give it one TTL to stop. ${await planBreak(name, leader?.token)}`),
 		],
 		verb: 'Hand over',
 		command: ({ to, wait }) => command(`elections transfer --to ${hex(to)}${wait ? ' --wait' : ''}`, name),

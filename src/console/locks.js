@@ -140,7 +140,7 @@ function askToRelease(name, claim) {
 	});
 }
 
-/** The token ensures that only the holder whom the user saw can lose the lock. @param {string} name @param {LockClaim} claim */
+/** The token spares a holder that the user has not seen. @param {string} name @param {LockClaim} claim */
 async function forceRelease(name, claim) {
 	const text = await planBreak(name, claim.token);
 	ask({

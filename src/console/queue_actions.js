@@ -1,4 +1,4 @@
-// What can be done to a queue and its tasks.
+// Actions on a queue and its tasks.
 import { act, ask } from './actions.js';
 import { call } from './api.js';
 import { h } from './dom.js';
@@ -25,7 +25,7 @@ async function runPass(verb, request, signal, report) {
 	return { tasks, skipped };
 }
 
-/** @param {Queue} queue @param {string} [task] Without one, all dead and failed tasks are retried. */
+/** @param {Queue} queue @param {string} [task] By default, all dead and failed ones. */
 export function retry({ name, dead, later }, task) {
 	const touched = task ? h('strong', '1 task') : [
 		h('strong', plural(dead, 'dead task')), later && ` and up to ${plural(later, 'failed task')} not yet due`,

@@ -1,4 +1,4 @@
-// Sessions: the live clients, and everything that ends with each.
+// Sessions: the live clients, and what ends with each.
 import { mayEndSession, mayUseSession, seesAll } from './access.js';
 import { actionButton, ask, textField } from './actions.js';
 import { addressOf } from './address.js';
