@@ -541,7 +541,8 @@ api::NetworkMetrics ServerProcess::network_metrics() const {
 void ServerProcess::on_storage_result(node::StorageResult result) {
   if (replica_ != nullptr) {
     replica_->on_storage(loop_.now(), std::move(result));
-  } else if (!has_client_ports_) {
+  } else if (!has_client_ports_ && std::holds_alternative<node::WritePersisted>(result)) {
+    // Only this result starts the replica. A measurement of the disk must not open the port early.
     with_client_port([this, kept = std::make_shared<node::StorageResult>(std::move(result))] {
       on_storage_result(std::move(*kept));
     });
