@@ -20,6 +20,15 @@ func (o *Operations) findUnanswered(sequence uint64) *Operation {
 	return nil
 }
 
+func (o *Operations) isPending(sequence uint64) bool {
+	for _, line := range o.claims {
+		if slices.ContainsFunc(line, func(op *Operation) bool { return op.Stage == Queued && op.Sequence == sequence }) {
+			return true
+		}
+	}
+	return o.findUnanswered(sequence) != nil
+}
+
 // OnAnswer handles the answer to an operation.
 func (o *Operations) OnAnswer(sequence uint64, answer wire.Answer) {
 	op := o.findUnanswered(sequence)

@@ -148,6 +148,8 @@ func (s *Session) OnClosed() { s.isClosing = false }
 func (s *Session) OnError(now clock.Instant, sequence uint64, reason, message string) {
 	isServerLost := reasons.IsDetaching(reason)
 	switch {
+	case reason == "UNKNOWN_OUTCOME" && sequence != 0 && !s.isPending(sequence):
+		// The operation has ended, or the answer to its cancel decides.
 	case sequence != 0 && isServerLost:
 		s.Attach(now)
 	case sequence == 0 && (isServerLost || reasons.IsTransient(reason)):

@@ -291,6 +291,10 @@ class Operations:
         for notification in operation.early_notifications:
             self.on_notification(notification)
 
+    def is_pending(self, sequence: int) -> bool:
+        return sequence in self._unanswered or any(
+            claim.stage is Stage.QUEUED and claim.sequence == sequence for line in self._claims.values() for claim in line)
+
     def on_error(self, now: float, sequence: int, reason: str, message: str) -> None:
         operation = self._unanswered.get(sequence)
         if operation is None:

@@ -114,6 +114,8 @@ class SessionCore:
 
     def on_error(self, now: float, sequence: int, reason: str, message: str) -> None:
         """Handles the refusal of an operation or, if the sequence number is zero, of an open, attach or close."""
+        if reason == "UNKNOWN_OUTCOME" and sequence and not self.operations.is_pending(sequence):
+            return  # The operation has ended, or the answer to its cancel decides.
         if reason in _reasons.DETACHING or (sequence == 0 and reason in _reasons.TRANSIENT):
             self.attach(now if sequence else now + RETRY_DELAY)
         elif sequence == 0 or reason in _reasons.SESSION_END:

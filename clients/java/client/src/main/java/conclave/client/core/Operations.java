@@ -362,6 +362,11 @@ public final class Operations {
     operation.earlyNotifications.forEach(this::onNotification);
   }
 
+  boolean isPending(long sequence) {
+    return unanswered.containsKey(sequence)
+        || claims.values().stream().flatMap(Deque::stream).anyMatch(each -> each.stage == Stage.QUEUED && each.sequence == sequence);
+  }
+
   void onError(double now, long sequence, String reason, String message) {
     Operation operation = unanswered.get(sequence);
     if (operation == null) {

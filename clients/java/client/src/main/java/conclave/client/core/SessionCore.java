@@ -200,6 +200,9 @@ public final class SessionCore {
 
   /** Handles the refusal of an operation or, if the sequence number is zero, of an open, attach or close. */
   public void onError(double now, long sequence, String reason, String message) {
+    if (reason.equals("UNKNOWN_OUTCOME") && sequence != 0 && !operations.isPending(sequence)) {
+      return; // The operation has ended, or the answer to its cancel decides.
+    }
     if (Reasons.DETACHING.contains(reason) || (sequence == 0 && Reasons.TRANSIENT.contains(reason))) {
       attach(sequence != 0 ? now : now + RETRY_DELAY);
     } else if (sequence == 0 || isFinal(reason)) {
