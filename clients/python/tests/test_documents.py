@@ -96,7 +96,7 @@ def test_the_complete_programs(site):
         assert re.fullmatch(rf"run {run} with token \d+\n", run_python(FIRST_PROGRAM, {}))
     assert run_python(f"{CONNECT}\n{KEYS}", {}) == "{'workers': 5}\n"
     assert run_python(f"{CONNECT}\n{PREFIXES}", {}) == "{b'flags/export': b'on'} 1\n"
-    quiet = "import logging; logging.disable(logging.WARNING)"
+    quiet = "import logging; logging.disable(logging.ERROR)"  # A dead task is logged as an error.
     assert run_python(f"{quiet}\n{TASKS}", {}) == "ENQUEUED\n['conclave.DoNotRetry: a negative amount']\n"
     assert re.fullmatch(r"reported with token \d+\n", run_python(ASYNCIO, {}))
     assert site.sessions() == []
