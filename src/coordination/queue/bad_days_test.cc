@@ -83,6 +83,18 @@ TEST_F(BadDaysTest, ALargeDeletionOfTasksReloadsOnlyTheirQueue) {
   EXPECT_FALSE(backend_.record_keys().contains("timer/"));
 }
 
+TEST_F(BadDaysTest, ACrashCountsWhileAnotherQueueIsLoaded) {
+  (void)consume(1, 1);
+  put("q/a");
+  (void)consume(2, 1);
+  CommandBuilder command;
+  add_queue_sequencer_write(command.put(queue_key("new"), "", {}));
+  backend_.apply({.kind = keyspace::CommandKind::kInternal}, command.build());
+  ASSERT_FALSE(is_loaded("new"));
+  expire(1);
+  EXPECT_EQ(record_of("q", "a").attempts, 1U);
+}
+
 TEST_F(BadDaysTest, AWaitersExpiryReadsOnlyTheFrontOfItsLock) {
   for (int64_t session = 10; session < 110; ++session) {
     stream_.open(session);

@@ -39,6 +39,7 @@ void Queues::reload(ByteView name) {
   const auto found = queues_.find(name);
   if (found == queues_.end()) return;
   Queue& queue = found->second;
+  has_skipped_events_ = true;
   // Loading finds only what still exists.
   for (const auto& [token, task] : queue.running_by_token)
     queue_change({.queue = found->first, .task = std::string(task), .created = {}});
@@ -73,8 +74,8 @@ void Queues::on_event(Instant now, const keyspace::Version& event, bool expired)
   } else if (!event.is_tombstone()) {
     found->second.starts.record_start(now);
   } else if (expired && before != nullptr && !consumers_.is_excused(now, LeaseId(before->lease()))) {
-    // The session may have lost tasks unseen, in a queue that is being read, and this one would seem to have run alone.
-    if (is_listing_queues_ || !owners_to_load_.empty()) return queue_change(std::move(changed));
+    // The session may have lost tasks of other queues unseen, and this one would seem to have run alone.
+    if (is_listing_queues_ || has_skipped_events_) return queue_change(std::move(changed));
     REACHED(queue_task_lost);
     const std::string worker(before->value());
     const WorkerFailures::Who lost{LeaseId(before->lease()), worker};
@@ -167,6 +168,7 @@ void Queues::after_entry(const keyspace::View& view, uint64_t feature_level, siz
     }
   }
   losses_in_entry_.clear();
+  has_skipped_events_ = false;
   if (pending_changes_.size() <= keys_max) process_changes(view, keys_max);
 }
 

@@ -239,6 +239,7 @@ class Queues {
   std::deque<PendingChange> pending_changes_;
   // The losses of the current entry by session. Their `tasks` are known only after its last event.
   std::map<LeaseId, std::vector<TaskLoss*>> losses_in_entry_;
+  bool has_skipped_events_ = false;                                   // of the entry that is being applied
   std::set<std::pair<std::string, std::string>> owners_to_clean_up_;  // ownership keys whose task was deleted
   RevisionTimes revision_times_;
   Instant changed_at_{};  // of the last entry or slice of work
