@@ -11,5 +11,5 @@ conclave_test(node_test
   SOURCES common/backlog_test.cc settings/cluster_settings_test.cc health/digest_comparison_test.cc membership/leadership_policy_test.cc common/lease_clock_test.cc
     leases/lease_manager_test.cc membership/member_change_queue_test.cc membership/placement_test.cc requests/late_answers_test.cc requests/read_queue_test.cc replica_test.cc
     health/follower_lag_test.cc requests/sequence_map_test.cc storage/storage_test.cc requests/write_queue_test.cc leases/retire_sessions_test.cc
-    membership/upkeep_test.cc membership/quorum_rule_test.cc repair_evidence_test.cc common/disk_budget_test.cc storage/lost_files_test.cc
+    membership/upkeep_test.cc membership/quorum_rule_test.cc repair_evidence_test.cc common/disk_budget_test.cc storage/lost_files_test.cc applier_test.cc
   DEPENDS conclave_node conclave_raft_testing)

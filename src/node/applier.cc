@@ -1,5 +1,6 @@
 #include "node/applier.h"
 
+#include <algorithm>
 #include <array>
 #include <span>
 #include <utility>
@@ -26,18 +27,24 @@ void Applier::apply_committed(Instant now) {
   // A snapshot is about to replace the state, and the log may no longer continue from the applied index.
   if (snapshotter_.is_installing()) return;
   const LogIndex commit = raft_.commit();
-  for (uint32_t count = 0; state_.applied() < commit && count < options_.entries_per_turn; ++count) {
+  size_t cost = 0;
+  for (uint32_t count = 0; state_.applied() < commit && cost < options_.entries_per_turn; ++count) {
     if (count % keyspace::Keyspace::kPrefetchCommandsMax == 0 && !is_mid_command_) prefetch_committed(commit);
     const Entry& entry = raft_.entry(state_.applied().next());
     if (entry.type == EntryType::kCommand) {
       const uint32_t units = options_.work_units_per_slice;
+      const uint64_t events_before = state_.keyspace().store().events_end();
       const bool done = is_mid_command_ ? state_.keyspace().run_slice(units)
                                         : state_.keyspace().apply(entry.index, entry.term, entry.payload, units);
       is_mid_command_ = !done;
       // A large command continues in the next turn, so that it does not delay heartbeats, votes and keep-alives.
       if (!done) return;
+      // The indexes follow every change, so an entry counts once for each.
+      cost += std::max<size_t>(
+          1, state_.keyspace().store().events_end() - events_before + state_.keyspace().effects().records.size());
     } else {
       state_.keyspace().skip(entry.index);
+      ++cost;
     }
     finish_entry(now, entry);
   }
