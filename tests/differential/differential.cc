@@ -793,6 +793,7 @@ class Comparison {
     if (over_) return;
     if (!response) return complain(fmt::format("a watch of {} sent what cannot be read", system.name));
     SaidStream& stream = system.streams[at];
+    ++watch_responses_;
     hide_cluster(*response);
     name_leases(*response, system.names);
     const int64_t id = number_of(*response, "watch_id");
@@ -850,9 +851,14 @@ class Comparison {
     if (over_) return;
     settling_ = true;
     settle_on();
-    if (!settling_ || over_) return;
-    patience_ = loop_.call_at(loop_.now() + kWatchPatience, [this] {
+    if (settling_ && !over_) wait_for_watches();
+  }
+
+  // Only silence counts, because this program takes seconds to parse large events.
+  void wait_for_watches() {
+    patience_ = loop_.call_at(loop_.now() + kWatchPatience, [this, before = watch_responses_] {
       patience_ = 0;
+      if (watch_responses_ != before) return wait_for_watches();
       complain("what the watches owe has not come\n" + owed() + compare_streams());
     });
   }
@@ -963,6 +969,7 @@ class Comparison {
   int64_t compacted_ = 0;
   std::optional<etcdserverpb::RangeRequest> sorted_;  // a range that is repeated because its order is unspecified
   bool is_left_open_ = false;                         // the current response has an unspecified order
+  uint64_t watch_responses_ = 0;
   bool settling_ = false;
   bool over_ = false;
   net::TimerId patience_ = 0;
