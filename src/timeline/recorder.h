@@ -210,7 +210,8 @@ class Recorder {
   std::vector<ByteView> tasks_ended_now_;
   std::set<std::string, std::less<>> dead_tasks_retried_now_;  // by their names in their own queues
   // The tasks that became ready after their put: at the end of a delay or of an attempt.
-  std::unordered_map<const keyspace::Key*, std::optional<Instant>> ready_since_;
+  // A million tasks can be here, and a hash table of that size would stall the server when it grows.
+  std::map<const keyspace::Key*, std::optional<Instant>> ready_since_;
   // The time of each revision. It is exact for the last few thousand turns, and rough for earlier ones.
   std::deque<std::pair<int64_t, Instant>> recent_revisions_;
   coordination::RevisionTimes earlier_revisions_;
