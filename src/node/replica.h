@@ -97,6 +97,7 @@ class Replica final : private RaftDriver::Listener {
   [[nodiscard]] raft::Refusal transfer(Instant now, NodeId to) { return driver_.transfer(now, to); }
   // Prepares for shutdown: transfers leadership and announces that this server no longer wants to lead.
   void prepare_shutdown(Instant now) { leadership_policy_.prepare_shutdown(now); }
+  [[nodiscard]] bool takes_only_releases() const { return driver_.takes_only_releases(); }
   [[nodiscard]] bool is_shutting_down() const { return leadership_policy_.is_shutting_down(); }
   // Returns true if this server is the leader and a peer is able to take over.
   [[nodiscard]] bool can_transfer_leadership() const { return driver_.raft().can_transfer(); }

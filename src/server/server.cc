@@ -510,8 +510,7 @@ v1::StatusResponse ServerProcess::view() {
                              .alarms = service_ ? service_->alarms().active() : std::span<const api::Alarm>(),
                              .memory = {.limit = memory_.limit(),
                                         .needed = memory_.needed(),
-                                        .is_short = memory_.pressure() != api::MemoryPressure::kNone},
-                             .is_log_full = storage_->is_full()});
+                                        .is_short = memory_.pressure() != api::MemoryPressure::kNone}});
 }
 
 void ServerProcess::fetch_status(std::function<void(const v1::StatusResponse&)> answer) {

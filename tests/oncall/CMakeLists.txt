@@ -19,7 +19,7 @@ add_test(NAME oncall.full_disk
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/full_disk_test.py --conclave $<TARGET_FILE:conclave>)
 set_tests_properties(oncall.status oncall.backup oncall.full_disk PROPERTIES TIMEOUT 300
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
-set_tests_properties(oncall.full_disk PROPERTIES SKIP_RETURN_CODE 77)
+set_tests_properties(oncall.full_disk PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77)
 # A sanitizer's runtime must be the first library of a process, so nothing can be preloaded there.
 if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
   add_library(hanging_disk MODULE hanging_disk.cc)

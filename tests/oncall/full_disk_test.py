@@ -106,7 +106,15 @@ class FullDisk(BesideASickVoter):
 
     def test_all_disks_are_full(self):
         self.cluster.start()
-        for server in self.servers:
+        self.expect_only_releases_on_full(self.servers)
+
+    def test_both_followers_are_full(self):
+        self.cluster.start()
+        leader = self.cluster.leader()
+        self.expect_only_releases_on_full([server for server in self.servers if server is not leader])
+
+    def expect_only_releases_on_full(self, full):
+        for server in full:
             wait_until("its spare segments are made", lambda server=server: len(list(server.data.glob("wal/segment-????????"))) == 4)
             self.fill(server)
         wait_until("writes are refused", lambda: not self.write(self.servers[0]) and "disks_full" in self.findings(code=None), limit=120,
@@ -115,7 +123,7 @@ class FullDisk(BesideASickVoter):
         leader = self.cluster.leader()
         asked, replaced = (server for server in self.servers if server is not leader)
         self.conclave("member", "replace", replaced.name, f"n4={HOST}:{cluster.free_ports(1)[0]}", at=asked)
-        for server in self.servers:
+        for server in full:
             self.filler(server).unlink()
         wait_until("writes work again", lambda: self.write(asked), limit=60)
 

@@ -85,9 +85,26 @@ void RaftDriver::broadcast(env::Lane lane, const std::string& frame) {
   }
 }
 
+void RaftDriver::set_peer_disk_full(NodeId peer, bool full) {
+  std::erase(full_peers_, peer);
+  if (full) full_peers_.push_back(peer);
+}
+
+bool RaftDriver::takes_only_releases() const {
+  if (disk_full_ || full_peers_.empty()) return disk_full_;
+  ptrdiff_t voters = 0;
+  ptrdiff_t full_voters = 0;
+  for (const Member& member : raft_.membership().members()) {
+    if (member.role != MemberRole::kVoter) continue;
+    ++voters;
+    full_voters += std::ranges::count(full_peers_, member.id);
+  }
+  return full_voters > 0 && 2 * full_voters >= voters;
+}
+
 std::optional<RequestRefusal> RaftDriver::check_admission(Instant now, WriteLane lane, size_t bytes) const {
   const bool release = lane == WriteLane::kRelease;
-  if (disk_full_ && !release) return RequestRefusal::kNoSpace;
+  if (!release && takes_only_releases()) return RequestRefusal::kNoSpace;
   if (!release && bytes >= options_.bulk_write_bytes_min && unsynced_bytes_ >= kUnsyncedBytesMax) {
     return RequestRefusal::kOverloaded;
   }

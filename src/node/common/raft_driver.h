@@ -8,6 +8,7 @@
 #include <span>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "node/common/backlog.h"
 #include "node/common/replica_context.h"
@@ -36,6 +37,9 @@ class RaftDriver {
   [[nodiscard]] const raft::Output& output() const { return output_; }
   [[nodiscard]] bool is_leader() const { return raft_.role() == raft::Role::kLeader; }
   [[nodiscard]] bool disk_full() const { return disk_full_; }
+  // Returns whether this disk is full, or so many others that no majority has space. Other writes would then use up the
+  // room that releases and deletions need.
+  [[nodiscard]] bool takes_only_releases() const;
   [[nodiscard]] bool has_lost_file() const { return has_lost_file_; }
   [[nodiscard]] Instant next_deadline() const;
 
@@ -47,6 +51,7 @@ class RaftDriver {
   void persist_commit_index(Instant now);
   void broadcast(env::Lane lane, const std::string& frame);
   void set_disk_full(bool full) { disk_full_ = full; }
+  void set_peer_disk_full(NodeId peer, bool full);
   void set_has_lost_file(bool has_lost_file) { has_lost_file_ = has_lost_file; }
 
   // Returns the reason why the leader cannot accept `bytes` more in this lane, if any. Unapplied proposals may use
@@ -86,6 +91,7 @@ class RaftDriver {
   size_t unsynced_bytes_ = 0;
   Backlog backlog_;
   bool has_lost_file_ = false;
+  std::vector<NodeId> full_peers_;
   bool disk_full_ = false;  // the disk has no space for another log segment
 
   LogIndex last_written_commit_index_;

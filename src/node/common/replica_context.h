@@ -96,7 +96,7 @@ struct ReplicaOptions {
   Duration request_timeout = std::chrono::seconds(7);
   // The leader is asked again about a forwarded request that has had no answer for this time.
   Duration forward_retry_interval = std::chrono::milliseconds(500);
-  // The limit on entries applied, and on commands proposed, per turn. This many small entries take about 2 ms.
+  // The limit on changes applied, and on commands proposed, at a time. This many small puts take about 2 ms.
   uint32_t entries_per_turn = 2048;
   // The work that one command may do in a turn.
   uint32_t work_units_per_slice = keyspace::kWorkUnitsPerSlice;

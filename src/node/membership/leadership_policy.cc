@@ -74,6 +74,7 @@ void LeadershipPolicy::on(Instant now, const LostFileChanged& result) {
 
 void LeadershipPolicy::on(Instant now, NodeId from, const LeaderEligibility& frame) {
   peer_willing_to_lead_[from] = frame.is_willing_to_lead();
+  driver_.set_peer_disk_full(from, frame.disk_full);
   driver_.step(now, raft::WillingToLead{.server = from, .willing_to_lead = frame.is_willing_to_lead()});
   if (frame.is_willing_to_lead() && !eligibility_.is_willing_to_lead() && transfer_attempts_ == 0) transfer_at_ = now;
 }
@@ -84,6 +85,7 @@ void LeadershipPolicy::on_link_up(NodeId peer) {
 
 void LeadershipPolicy::on_link_broken(Instant now, NodeId peer) {
   // The peer announces its eligibility again when it reconnects.
+  driver_.set_peer_disk_full(peer, false);
   if (peer_willing_to_lead_.erase(peer) > 0) driver_.step(now, raft::WillingToLead{.server = peer});
 }
 

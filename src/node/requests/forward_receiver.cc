@@ -56,7 +56,7 @@ void ForwardReceiver::on(Instant now, NodeId from, const ForwardRequest& frame) 
       return;
     }
     if (lane == WriteLane::kRelease && purposes_.read(command.header, command.body) == keyspace::Purpose::kOther &&
-        !(driver_.disk_full() && is_needed_when_full(command.header, command.body)))
+        !(driver_.takes_only_releases() && is_needed_when_full(command.header, command.body)))
       lane = WriteLane::kWrite;
     commands.push_back(SharedBytes::copy_of(frame.commands[i]));
   }

@@ -117,6 +117,26 @@ TEST(ReplicaTest, ALeaderWithAFullDiskTakesReleasesOnly) {
   EXPECT_EQ(group.kind(after), "applied");
 }
 
+TEST(ReplicaTest, ALeaderWithoutAMajorityWithSpaceTakesReleasesOnly) {
+  Group group(3);
+  const uint64_t leader = group.elect();
+  const auto outcome_of = [&](RequestId request_id) {
+    group.settle();
+    return group.kind(request_id);
+  };
+  const auto set_full = [&](uint64_t follower, bool full) {
+    group.replica((leader + follower) % 3 + 1).on_storage(group.now, SpaceChanged{.full = full});
+    group.settle();
+  };
+  set_full(0, true);
+  EXPECT_EQ(outcome_of(group.put(leader, "a")), "applied");
+  set_full(1, true);
+  EXPECT_EQ(outcome_of(group.put(leader, "b")), "refused");
+  EXPECT_EQ(outcome_of(group.erase(leader, "a")), "applied");
+  set_full(0, false);
+  EXPECT_EQ(outcome_of(group.put(leader, "b")), "applied");
+}
+
 TEST(ReplicaTest, WithoutALeaderAWriteIsRefusedAsNotApplied) {
   Group group(3);
   group.elect();

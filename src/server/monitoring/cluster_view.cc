@@ -57,7 +57,7 @@ class ViewBuilder {
       known.replaces_voters = node::replace_after_setting(keyspace) > Duration::zero();
       known.has_used_up_spares = api::has_used_up_spares(*inputs_.replica);
       known.membership = &inputs_.replica->raft().membership();
-      known.is_log_full = inputs_.is_log_full;
+      known.takes_only_releases = inputs_.replica->takes_only_releases();
       known.has_log_holes = inputs_.replica->raft().status().has_gap;
       known.far_clocks = far_clocks_;
       for (const api::RoundTripMetrics& trips : inputs_.round_trips)

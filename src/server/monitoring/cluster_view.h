@@ -32,7 +32,6 @@ struct ViewInputs {
   v1::ServerCondition own;
   std::span<const api::Alarm> alarms;
   MemoryCondition memory{};
-  bool is_log_full = false;
 };
 [[nodiscard]] v1::StatusResponse build_cluster_view(const ViewInputs& inputs);
 

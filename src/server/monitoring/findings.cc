@@ -445,7 +445,7 @@ class Diagnosis {
   }
 
   void check_full_disks() {
-    if (!view_.is_leaders_view() || !inputs_.is_log_full || has_majority_with_space()) return;
+    if (!view_.is_leaders_view() || !inputs_.takes_only_releases || has_majority_with_space()) return;
     add_finding(kCritical, "disks_full", "too many disks are full: writes and new locks are refused",
                 "Free some space on a majority of the servers, or enlarge their disks. They resume automatically. "
                 "Releases, deletions and the replacement of a member still work.");

@@ -53,7 +53,7 @@ struct DiagnosisInputs {
   std::map<std::string, int64_t> far_clocks{};
   bool is_clock_outvoted = false;  // no majority is near the leader's wall clock
   // These two describe the server whose view it is.
-  bool is_log_full = false;
+  bool takes_only_releases = false;
   bool has_log_holes = false;
   std::map<std::string, Duration> round_trips;  // by server id
 };
