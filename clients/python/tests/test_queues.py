@@ -1,4 +1,5 @@
 """Settings, uniqueness, batches, failures and the operators' calls."""
+import asyncio
 import gc
 import logging
 import queue
@@ -51,6 +52,32 @@ def test_a_retry_and_a_purge_add_up_their_parts(client):
         client.enqueue_many("q.dead", [""] * 100)
     assert client.retry_tasks("q") == conclave.Retried(300, 0)
     assert client.purge_queue("q") == conclave.Purged(300, 0)
+
+
+def test_a_cancelled_purge_logs_how_far_it_came(client, caplog, monkeypatch):
+    for _ in range(3):
+        client.enqueue_many("q", [""] * 100)
+    call, is_half_way = conclave._administration._call, threading.Event()
+
+    async def hang_at_second_part(engine, path, request, **more):
+        if request["cursor"]:
+            is_half_way.set()
+            await asyncio.Event().wait()
+        return await call(engine, path, request, **more)
+
+    async def purge():
+        async with conclave.aio.connect() as other:
+            purging = asyncio.create_task(other.purge_queue("q"))
+            assert await asyncio.to_thread(is_half_way.wait, LIMIT)
+            purging.cancel()
+            await asyncio.wait([purging])
+
+    with monkeypatch.context() as patch:
+        patch.setattr(conclave._administration, "_call", hang_at_second_part)
+        asyncio.run(purge())
+    done = 300 - len(client.queue_tasks("q"))
+    assert 0 < done < 300
+    eventually(lambda: f"at least {done} of the tasks are done" in caplog.text)
 
 
 def test_a_batch_runs_in_its_order_within_a_key(site, client):

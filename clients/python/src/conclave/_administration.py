@@ -1,4 +1,5 @@
 """The operators' calls for pools and queues. They run on the IO thread, and both interfaces have them as methods of Client."""
+import asyncio
 import functools
 import inspect
 import json
@@ -12,6 +13,7 @@ from ._engine import Engine, once_supported
 from ._errors import Error, NotApplied, Rejected, Unknown
 from ._history import History
 from ._keys import Transaction
+from ._log import log
 from ._wire import Message, bytes_field, checked_count, checked_milliseconds, checked_name, int_field, seconds_field
 
 SHARDS_PER_TRANSACTION = 100
@@ -393,6 +395,9 @@ async def _run_pass(engine: Engine, path: str, request: Message, other: str) -> 
     while True:
         try:
             part = await _call(engine, f"{path}_more" if cursor else path, {**request, "in_parts": True, "cursor": cursor}, is_read=False)
+        except asyncio.CancelledError:
+            log.warning("Conclave: the pass over %r was interrupted; at least %d of the tasks are done", request["queue"], tasks)
+            raise
         except Error as error:
             if not cursor:
                 raise
