@@ -115,7 +115,7 @@ class NodeCluster final : public Host {
   // Makes a unary call. `done` may be empty, and never runs if the server is down or stops.
   CallId call(size_t node, std::string_view path, const Request& request, Done done = {});
   void cancel(CallId id);
-  // Who makes the calls and opens the streams of sessions from now on.
+  // Later calls and session streams use these credentials.
   [[nodiscard]] Credentials& caller() { return caller_; }
   void set_client_reading(CallId id, bool is_reading);
   // These two are for a client that drives a stream of requests itself. service() is null if the server is down.

@@ -1,4 +1,4 @@
-// Whoever changed a setting last wins: a service's code, or an operator.
+// The last change of a setting wins, whether a service's code or an operator made it.
 #include "api/testing/namespaces.h"
 #include "conclave/v1/move.pb.h"
 
