@@ -272,7 +272,7 @@ Failure Endpoints::explain_status(const Answer& answer) const {
   }
   if (reason::reported_as(reason) == reason::kNoSpace) {
     return {kUnavailable, text,
-            "The quota or the leader's disk is full; nothing was done. `conclave status` says which. Delete keys, or "
+            "The quota or too many disks are full; nothing was done. `conclave status` says which. Delete keys, or "
             "raise the quota with `conclave setting quota`."};
   }
   if (client::is_access_refusal(answer.status)) return access_failure(client::reason_of(answer.status), text);

@@ -93,7 +93,7 @@ Failure reword_refused_call(const Failure& failure) {
                            : "the namespace has reached one of its limits";
     reworded.hint = failure.hint;
   } else if (reported == reason::kNoSpace) {
-    reworded.message = "the quota or the leader's disk is full";
+    reworded.message = "the quota or too many disks are full";
     reworded.hint = "`conclave status` says which. Delete keys, or raise the quota with `conclave setting quota`.";
   } else if (reported == reason::kOverloaded) {
     reworded.message = "the server is overloaded, or short of memory";

@@ -92,14 +92,19 @@ void RaftDriver::set_peer_disk_full(NodeId peer, bool full) {
 
 bool RaftDriver::takes_only_releases() const {
   if (disk_full_ || full_peers_.empty()) return disk_full_;
-  ptrdiff_t voters = 0;
-  ptrdiff_t full_voters = 0;
-  for (const Member& member : raft_.membership().members()) {
-    if (member.role != MemberRole::kVoter) continue;
-    ++voters;
-    full_voters += std::ranges::count(full_peers_, member.id);
+  const Membership& membership = raft_.membership();
+  ptrdiff_t full = 0;
+  ptrdiff_t down = 0;
+  for (const raft::Peer& peer : raft_.peers()) {
+    const Member* const member = membership.find(peer.id);
+    if (member == nullptr || member->role != MemberRole::kVoter) continue;
+    if (std::ranges::count(full_peers_, peer.id) > 0) {
+      ++full;
+    } else if (peer.link_broken || peer.boot == BootNumber()) {
+      ++down;
+    }
   }
-  return full_voters > 0 && 2 * full_voters >= voters;
+  return full > 0 && 2 * (full + down) >= std::ranges::count(membership.members(), MemberRole::kVoter, &Member::role);
 }
 
 std::optional<RequestRefusal> RaftDriver::check_admission(Instant now, WriteLane lane, size_t bytes) const {

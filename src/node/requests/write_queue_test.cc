@@ -135,6 +135,12 @@ TEST(ReplicaTest, ALeaderWithoutAMajorityWithSpaceTakesReleasesOnly) {
   EXPECT_EQ(outcome_of(group.erase(leader, "a")), "applied");
   set_full(0, false);
   EXPECT_EQ(outcome_of(group.put(leader, "b")), "applied");
+
+  const uint64_t with_space = leader % 3 + 1;
+  group.crash(with_space);
+  group.replica(leader).on_link_broken(group.now, NodeId(with_space));
+  EXPECT_EQ(outcome_of(group.put(leader, "c")), "refused");
+  EXPECT_EQ(outcome_of(group.erase(leader, "b")), "applied");
 }
 
 TEST(ReplicaTest, WithoutALeaderAWriteIsRefusedAsNotApplied) {
