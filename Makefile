@@ -13,7 +13,7 @@ SEED ?= 1
 
 .PHONY: help setup build package server-packages test nightly release-check interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks \
   cold-demo fuzz asan tsan tidy format btrfs plain planted digests differential kubernetes control-plane helm streams links year fencing \
-  frameworks endurance old-age team-manual machine pods power-cuts virtual-threads clean
+  frameworks endurance old-age old-tests team-manual machine pods power-cuts virtual-threads clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
 define release
@@ -104,6 +104,11 @@ upgrade:
 	@tests/upgrade/schedules.py
 	@tests/upgrade/schedule_runs.py
 	@tests/upgrade/libraries.py
+
+## make old-tests  before a release: the last release's tests of its commands and libraries, on this build
+old-tests:
+	$(call release,all,conclave client_each_call)
+	@tests/upgrade/old_tests.py
 
 ## make arm64-test  the arm64 binary under qemu-user, alone and in one cluster with this machine's
 arm64-test: build

@@ -42,7 +42,7 @@ FEW_SERVER_TESTS = ("commands.history", "interop.access.Verbs", "interop.etcdctl
 RELEASE_STEPS = ("tests.seeds", "tests.others", "asan.wal", "asan.raft", "asan.keyspace", "fuzz.wal", "power-cuts", "cold-demo",
                  *(f"planted.{group}" for group in ("raft", "wal", "crash", "node", "layers", "guesses")),
                  *(f"{preset}.{part}" for preset in ("asan", "tsan") for part in (*THREADED_FOLDERS, "real_servers")),
-                 "upgrade", "streams", "links", "kubernetes", "control-plane", "helm", "old-age", "team-manual")
+                 "upgrade", "old-tests", "streams", "links", "kubernetes", "control-plane", "helm", "old-age", "team-manual")
 LOG_LINES_SHOWN = 30
 # A step that is stopped has this long to end its servers, before it is killed.
 STOP_SECONDS = 10
@@ -104,6 +104,7 @@ def all_steps() -> Iterator[Step]:
         yield Step(target.stem.replace("_", ".", 1), f"make fuzz ONLY={target.stem}", inputs)
     yield Step("cold-demo", "make cold-demo", (*ALL_CODE, "demo"))
     yield Step("upgrade", "make upgrade", ALL_CODE)
+    yield Step("old-tests", "make old-tests", ALL_CODE)
     yield Step("kubernetes", "make kubernetes", ALL_CODE)
     yield Step("control-plane", "make control-plane", ALL_CODE)
     yield Step("helm", "make helm", (*BUILD_FILES, "deploy/", "src/cli/", "src/server/recovery/", "tests/harness/", "tests/kubernetes/",

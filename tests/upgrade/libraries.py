@@ -10,7 +10,7 @@ from upgrade import build_of
 from harness import ROOT
 
 # The flags of the fleet test for each release. Version 0.2 allows a session fewer claims than a burst makes.
-RELEASES = {"32a7e8ae": ["--without-fault", "burst"], "0d2668bf": []}
+RELEASES = {"32a7e8ae": ["--without-fault", "burst"], "0d2668bf": [], "d147ce02": []}
 PYTHON = f"env PYTHONPATH={ROOT}/clients/python/src /usr/bin/python3 {ROOT}/clients/python/tests/driver.py"
 
 for release, flags in RELEASES.items():
