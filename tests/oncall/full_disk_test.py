@@ -127,6 +127,21 @@ class FullDisk(BesideASickVoter):
             self.filler(server).unlink()
         wait_until("writes work again", lambda: self.write(asked), limit=60)
 
+    def test_a_full_server_does_not_spin(self):
+        self.cluster.start()
+        leader = self.cluster.leader()
+        sick = next(server for server in self.servers if server is not leader)
+
+        def last_segment():
+            return max(int(path.name[-8:]) for path in sick.data.glob("wal/segment-????????"))
+        wait_until("its spare segments are made", lambda: last_segment() == 4)
+        self.fill(sick)
+        wait_until("its log has no space", lambda: self.write(leader) and "event=disk_full" in sick.log.read_text(), limit=120, pause=0)
+        time.sleep(2)  # idle time
+        self.filler(sick).unlink()
+        wait_until("it makes a segment", lambda: last_segment() > 4, limit=60)
+        self.assertLess(last_segment(), 100, "each try has taken a number")
+
     def caught_up(self, server):
         for each in self.status()["servers"]:
             if each["name"] == server.name:

@@ -112,6 +112,9 @@ void StorageThreads::run_journal() noexcept {
     } else if (was_quiet && (!pause || *pause > kWaitMax)) {
       // The thread has woken only to look at the files.
       if (pause) *pause -= kWaitMax;
+    } else if (!was_quiet && journal.space_retry_delay()) {
+      // A failed segment wakes this thread. Asking for the next at once would keep both threads spinning.
+      pause = journal.needs_idle_mark() ? kIdleMarkDelay : journal.space_retry_delay();
     } else {
       done = journal.do_idle_work(was_quiet, results);
       pause = was_quiet ? journal.space_retry_delay() : kIdleMarkDelay;
