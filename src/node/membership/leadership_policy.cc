@@ -1,6 +1,7 @@
 #include "node/membership/leadership_policy.h"
 
 #include <algorithm>
+#include <string>
 #include <vector>
 
 #include "base/mark.h"
@@ -18,6 +19,12 @@ constexpr Duration kSuccessorCheckInterval = std::chrono::milliseconds(20);
 constexpr int kTransferRetryElectionTimeouts = 2;
 constexpr int kTransferBackoffElectionTimeouts = 10;
 constexpr int kBackoffDoublingsMax = 7;
+
+// A lost file sets both flags, so that peers can tell it from a disk that is only full.
+std::string announcement_of(LeaderEligibility eligibility, const RaftDriver& driver) {
+  eligibility.shutting_down |= driver.has_lost_file();
+  return encode(eligibility);
+}
 
 }  // namespace
 
@@ -74,13 +81,14 @@ void LeadershipPolicy::on(Instant now, const LostFileChanged& result) {
 
 void LeadershipPolicy::on(Instant now, NodeId from, const LeaderEligibility& frame) {
   peer_willing_to_lead_[from] = frame.is_willing_to_lead();
-  driver_.set_peer_disk_full(from, frame.disk_full);
+  const bool may_have_lost_file = frame.disk_full && frame.shutting_down;
+  if (!may_have_lost_file) driver_.set_peer_disk_full(from, frame.disk_full);
   driver_.step(now, raft::WillingToLead{.server = from, .willing_to_lead = frame.is_willing_to_lead()});
   if (frame.is_willing_to_lead() && !eligibility_.is_willing_to_lead() && transfer_attempts_ == 0) transfer_at_ = now;
 }
 
 void LeadershipPolicy::on_link_up(NodeId peer) {
-  host_.send(peer, env::Lane::kConsensus, encode(eligibility_));
+  host_.send(peer, env::Lane::kConsensus, announcement_of(eligibility_, driver_));
 }
 
 void LeadershipPolicy::on_link_broken(Instant now, NodeId peer) {
@@ -100,7 +108,7 @@ void LeadershipPolicy::on_role_changed(Instant now) {
 void LeadershipPolicy::announce_if_due(Instant now) {
   if (now < next_announcement()) return;
   announced_at_ = now;
-  driver_.broadcast(env::Lane::kConsensus, encode(eligibility_));
+  driver_.broadcast(env::Lane::kConsensus, announcement_of(eligibility_, driver_));
 }
 
 void LeadershipPolicy::transfer_if_due(Instant now) {

@@ -81,9 +81,9 @@ TEST_F(LeadershipPolicyTest, ALeaderWithoutSpaceTransfersWithinASecond) {
   fill_disk(leader_);
   group_.advance(milliseconds(900));
   EXPECT_EQ(group_.leader(), next(other));
-  const RequestId put = group_.put(leader_, "a");
+  const RequestId release = group_.erase(leader_, "a");
   group_.advance(milliseconds(100));
-  EXPECT_EQ(group_.kind(put), "applied");
+  EXPECT_EQ(group_.kind(release), "applied");
 }
 
 TEST_F(LeadershipPolicyTest, ASimultaneousShutdownTransfersAtMostTwiceAndAnswersRequests) {

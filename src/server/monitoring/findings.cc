@@ -446,11 +446,11 @@ class Diagnosis {
 
   void check_full_disks() {
     if (!view_.is_leaders_view() || !inputs_.takes_only_releases || has_majority_with_space()) return;
-    // A server that has lost a file announces that as a full disk, and has a finding of its own.
-    if (std::ranges::none_of(view_.servers(), &v1::ServerCondition::disk_full, &v1::ServerStatus::condition)) return;
-    add_finding(kCritical, "disks_full", "too many disks are full: writes and new locks are refused",
-                "Free some space on a majority of the servers, or enlarge their disks. They resume automatically. "
-                "Releases, deletions and the replacement of a member still work.");
+    add_finding(
+        kCritical, "disks_full", "too many disks are full: writes and new locks are refused",
+        "Free some space on the full servers or enlarge their disks, and start those that are down. They resume "
+        "automatically. Releases, deletions and the replacement of a member work while a majority has room in its "
+        "current log file.");
   }
 
   void check_disk_space(const v1::ServerStatus& server, bool is_heard) {

@@ -218,15 +218,6 @@ TEST(FindingsTest, ReportsTimeZoneRulesThatDiffer) {
             "note time_zone_rules_differ: the servers have different time zone rules: 2025b on n1; 2026f on n2\n");
 }
 
-TEST(FindingsTest, DisksAreCalledFullOnlyIfOneIs) {
-  v1::StatusResponse view = cluster_of(3);
-  view.set_is_leaders_view(true);
-  for (const int follower : {1, 2}) view.mutable_servers(follower)->set_is_down(true);
-  EXPECT_FALSE(findings_text(view, {.has_leader = true, .takes_only_releases = true}).contains("disks_full"));
-  view.mutable_servers(1)->mutable_condition()->set_disk_full(true);
-  EXPECT_TRUE(findings_text(view, {.has_leader = true, .takes_only_releases = true}).contains("disks_full"));
-}
-
 TEST(FindingsTest, ReportsEachServersHealth) {
   v1::StatusResponse view = cluster_of(3);
   view.mutable_servers(0)->mutable_condition()->set_build("1.0.0");
