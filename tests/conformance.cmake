@@ -1,7 +1,5 @@
 # The libraries' conformance suite, as one test for each class of scenarios, so that they run side by side.
 set(conformance_runner ${PROJECT_SOURCE_DIR}/clients/conformance/runner.py)
-# Without a cache, each of hundreds of short processes would compile the library and the scenarios again.
-set(python_cache PYTHONPYCACHEPREFIX=${PROJECT_BINARY_DIR}/pycache)
 
 # The classes are read from the runner, so that a new one cannot be forgotten here.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${conformance_runner})
@@ -26,6 +24,6 @@ function(conclave_conformance name driver)
       list(APPEND tests ${name}.${class})
     endif()
   endforeach()
-  set_tests_properties(${tests} PROPERTIES LABELS interop TIMEOUT 600 SKIP_RETURN_CODE 77 ENVIRONMENT ${python_cache})
+  set_tests_properties(${tests} PROPERTIES LABELS interop TIMEOUT 600 SKIP_RETURN_CODE 77)
   set(${name} ${tests} PARENT_SCOPE)
 endfunction()
