@@ -2,7 +2,7 @@
 # conclave_long_tests, which leaves it to CI, or of conclave_nightly_tests. tests/tiers_test.py checks that it has one tier.
 #
 # ./test gives CTest four slots for each core, because most tests of real servers wait more than they compute. A test
-# that puts servers under load, compiles or starts JVMs sets PROCESSORS to 2. A browser counts 3, and only one runs at a time.
+# that puts servers under load, compiles or runs Maven sets PROCESSORS to 2. A browser counts 3, and only one runs at a time.
 
 # What only these tiers run, and so the default target does not build.
 add_custom_target(long_test_programs)
@@ -22,7 +22,7 @@ function(conclave_long_tests)
   conclave_tests_of_tier(long ${ARGN})
 endfunction()
 
-# conclave_nightly_tests(TEST ... [PROGRAMS target ...]): long ranges of seeds, and tests that compile a large program of others.
+# conclave_nightly_tests(TEST ... [PROGRAMS target ...]): long ranges of seeds, and what else would take CI beyond an hour.
 function(conclave_nightly_tests)
   conclave_tests_of_tier(nightly ${ARGN})
 endfunction()

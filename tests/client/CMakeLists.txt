@@ -31,9 +31,9 @@ set_tests_properties(${client_tests} PROPERTIES LABELS interop TIMEOUT 600
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 if(install_tests)
   set_tests_properties(${install_tests} PROPERTIES PROCESSORS 2 TIMEOUT 1200 COST 100)
-  conclave_long_tests(client.install.ByCMake client.install.ByPkgConfig)
+  conclave_long_tests(client.install.ByCMake)
+  conclave_nightly_tests(client.install.ByPkgConfig client.install.ByFetchContent)
   # This one compiles the whole library again.
-  conclave_nightly_tests(client.install.ByFetchContent)
   set_tests_properties(client.install.ByFetchContent PROPERTIES TIMEOUT 2400)
 endif()
 
@@ -58,7 +58,7 @@ foreach(interface ${interfaces})
   set_tests_properties(${tests} PROPERTIES WORKING_DIRECTORY ${python_client})
   # Both interfaces run on one engine, so CI repeats only a part with asyncio.
   foreach(test IN LISTS tests)
-    if(interface STREQUAL asyncio AND NOT test MATCHES "\\.(Faults|Keys|Prefetch|Primitives|Schedules|Sickness|Watches)$")
+    if(interface STREQUAL asyncio AND NOT test MATCHES "\\.(Keys|Prefetch|Primitives|Schedules|Sickness|Watches)$")
       conclave_nightly_tests(${test})
     elseif(NOT test MATCHES "threads\\.(Faults|Primitives)$")
       conclave_long_tests(${test})

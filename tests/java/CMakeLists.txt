@@ -20,7 +20,7 @@ set_tests_properties(java_client.build ${java_tests} PROPERTIES LABELS interop T
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 list(APPEND java_tests ${java_client.conformance})
 set_tests_properties(java_client.build PROPERTIES FIXTURES_SETUP java_client PROCESSORS 3)
-set_tests_properties(${java_tests} PROPERTIES FIXTURES_REQUIRED java_client PROCESSORS 2)
+set_tests_properties(${java_tests} PROPERTIES FIXTURES_REQUIRED java_client)
 # Two Mavens must not download into one repository at the same time.
-set_tests_properties(java_client.junit java_client.outside PROPERTIES RESOURCE_LOCK maven)
+set_tests_properties(java_client.junit java_client.outside PROPERTIES RESOURCE_LOCK maven PROCESSORS 2)
 conclave_long_tests(java_client.build ${java_tests})

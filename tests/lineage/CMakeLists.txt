@@ -17,5 +17,5 @@ foreach(class Alone OneOfThree TwoOfThree ThreeOfThree Waiting LostForGood)
   set_tests_properties(lineage.doubtful_starts.${class} PROPERTIES TIMEOUT 900
     ENVIRONMENT "FAILING_READS_LIBRARY=$<TARGET_FILE:failing_reads>;HANGING_DISK=$<TARGET_FILE:hanging_disk>")
 endforeach()
-conclave_long_tests(lineage.doubtful_starts.Alone lineage.doubtful_starts.ThreeOfThree)
-conclave_nightly_tests(lineage.doubtful_starts.OneOfThree lineage.doubtful_starts.TwoOfThree)
+conclave_long_tests(lineage.doubtful_starts.Alone)
+conclave_nightly_tests(lineage.doubtful_starts.OneOfThree lineage.doubtful_starts.TwoOfThree lineage.doubtful_starts.ThreeOfThree)

@@ -42,7 +42,7 @@ if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
   add_library(stepped_clock MODULE stepped_clock.cc)
   add_test(NAME oncall.old_age
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/old_age_test.py --conclave $<TARGET_FILE:conclave> --days 31 --minutes 10)
-  set_tests_properties(oncall.old_age PROPERTIES TIMEOUT 900 SKIP_RETURN_CODE 77 PROCESSORS 4
+  set_tests_properties(oncall.old_age PROPERTIES TIMEOUT 900 SKIP_RETURN_CODE 77 PROCESSORS 4 COST 600
     ENVIRONMENT STEPPED_CLOCK=$<TARGET_FILE:stepped_clock>)
   conclave_long_tests(oncall.low_space oncall.old_age)
 endif()
