@@ -180,12 +180,13 @@ class Diagnosis {
     }
     const uint32_t majority = view_.voters() / 2 + 1;
     view_.set_has_quorum(inputs_.has_leader && alive >= majority);
-    view_.set_failures_tolerated(view_.has_quorum() ? alive - majority : 0);
+    // Writes need a majority that has space.
+    view_.set_failures_tolerated(view_.has_quorum() && has_majority_with_space() ? voters_with_space() - majority : 0);
     if (alive < majority) {
       report_no_quorum(down, majority - alive);
     } else if (!inputs_.has_leader) {
       report_no_leader();
-    } else if (view_.voters() > 2 && view_.failures_tolerated() == 0) {
+    } else if (view_.voters() > 2 && alive == majority) {
       add_finding(kWarning, "no_spare", "one more failure stops the cluster",
                   "Restart or replace the servers that are down.");
     }
@@ -437,12 +438,13 @@ class Diagnosis {
     return !server.is_down() || is_running_without_replicating(server);
   }
 
-  [[nodiscard]] bool has_majority_with_space() const {
-    const auto with_space = std::ranges::count_if(view_.servers(), [](const v1::ServerStatus& server) {
+  [[nodiscard]] uint32_t voters_with_space() const {
+    return static_cast<uint32_t>(std::ranges::count_if(view_.servers(), [](const v1::ServerStatus& server) {
       return server.role() != "learner" && !server.is_down() && !server.condition().disk_full();
-    });
-    return with_space > view_.voters() / 2;
+    }));
   }
+
+  [[nodiscard]] bool has_majority_with_space() const { return voters_with_space() > view_.voters() / 2; }
 
   void check_full_disks() {
     if (!view_.is_leaders_view() || !inputs_.takes_only_releases || has_majority_with_space()) return;

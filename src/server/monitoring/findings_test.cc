@@ -53,6 +53,21 @@ TEST(FindingsTest, FollowersThatDoNotHearEachOtherAreNamed) {
   EXPECT_EQ(findings_after(60'000), "warning link_down: n2 and n3 do not hear each other\n");
 }
 
+TEST(FindingsTest, AFullVoterCountsAsAFailure) {
+  const auto tolerated = [](int servers, int down, int full) {
+    v1::StatusResponse view = cluster_of(servers, down);
+    for (int i = 1; i <= full; ++i) view.mutable_servers(i)->mutable_condition()->set_disk_full(true);
+    diagnose({.has_leader = true}, view);
+    EXPECT_TRUE(view.has_quorum());
+    return view.failures_tolerated();
+  };
+  EXPECT_EQ(tolerated(3, 0, 0), 1U);
+  EXPECT_EQ(tolerated(3, 0, 1), 0U);
+  EXPECT_EQ(tolerated(3, 0, 2), 0U);
+  EXPECT_EQ(tolerated(5, 0, 1), 1U);
+  EXPECT_EQ(tolerated(5, 1, 1), 0U);
+}
+
 TEST(FindingsTest, VotersThatNoSpareSuitsAreNamed) {
   const auto findings_with_spare_in = [](const std::string& zone) {
     v1::StatusResponse view = cluster_of(4);
