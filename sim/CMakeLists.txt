@@ -225,6 +225,7 @@ simulation(volumes.twice volumes --seeds 1-2 --seconds 120 --twice)
 simulated_range(recovery recovery "--seeds;1-4;--seconds;60" "${recovery_range}")
 simulation(recovery.twice recovery --seeds 1-2 --seconds 30 --twice)
 simulated_range(move move "--seeds;1-4;--seconds;60" "${move_range}")
+simulation(move.failure_before_an_abort move --seed 32 --seconds 120)
 simulation(move.twice move --seeds 1-2 --seconds 30 --twice)
 # Workers that are broken, flapping, or slow to stop.
 simulated_range(workers workers "--seeds;1-20" "${workers_range}")

@@ -19,6 +19,11 @@ const keyspace::Record* record_of_task(const keyspace::View& view, const std::st
   return view.system_record(coordination::task_record_key(task.substr(0, slash), task.substr(slash + 1)));
 }
 
+bool is_closed(const keyspace::View& view, const std::string& queue) {
+  const keyspace::Namespace* const space = view.namespaces().of_name(queue);
+  return space != nullptr && (space->is_closed || space->move.blocks_writes());
+}
+
 }  // namespace
 
 std::string AttemptsCheck::look(const keyspace::View& view, bool do_crashes_count) {
@@ -27,6 +32,7 @@ std::string AttemptsCheck::look(const keyspace::View& view, bool do_crashes_coun
   std::erase_if(used_, [&](auto& each) {
     return each.second.has_crashed ? !do_crashes_count : record_of_task(view, each.first) == nullptr;
   });
+  for (auto& [task, run] : runs_) run.was_closed = run.was_closed || is_closed(view, run.queue);
   if (std::exchange(followed_, view.revision()) == view.revision()) return {};
   std::map<std::string, Run> runs;
   const std::string end = std::string(kOwnershipKeyPrefix) + '\xff';
@@ -47,7 +53,8 @@ std::string AttemptsCheck::look(const keyspace::View& view, bool do_crashes_coun
     if (!is_in(runs, run) && (do_crashes_count || view.lease(run.second.lease))) on_end(view, run.first, run.second);
   }
   std::string violation;
-  for (const auto& run : runs) {
+  for (auto& run : runs) {
+    run.second.was_closed = is_in(runs_, run) ? runs_.at(run.first).was_closed : is_closed(view, run.second.queue);
     if (!is_in(runs_, run)) violation += on_start(view, run.first, run.second);
   }
   runs_ = std::move(runs);
@@ -63,8 +70,7 @@ void AttemptsCheck::on_end(const keyspace::View& view, const std::string& task, 
     return;
   }
   // While the cluster refuses writes, it takes that for the cause of any failure.
-  const keyspace::Namespace* const space = view.namespaces().of_name(run.queue);
-  if (had_quota_ || (space != nullptr && (space->is_closed || space->move.blocks_writes()))) return;
+  if (had_quota_ || run.was_closed) return;
   const keyspace::Record* const stored = record_of_task(view, task);
   coordination::TaskRecord record;
   if (stored == nullptr || stored->last_write_index <= run.seen_at || !decode(stored->value, record)) return;

@@ -26,6 +26,7 @@ class AttemptsCheck {
     Revision token;
     LeaseId lease;
     LogIndex seen_at;
+    bool was_closed = false;  // its namespace, which may have opened again before the run's end is seen
   };
   struct Used {
     Revision put_at;
