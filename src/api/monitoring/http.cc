@@ -127,6 +127,12 @@ void Http::probe_health(ProbeDone done) {
     done(kNoLeaderReason, {});
     return;
   }
+  // A rolling restart stops the next server as soon as this one is healthy, so it must count towards the quorum by
+  // then.
+  if (const auto status = context_.replica().raft().status(); status.voter && !status.identity_proven) {
+    done("this server has just started, and waits to hear from the other voters", {});
+    return;
+  }
   if (probes_.size() >= kHealthProbesMax) {
     done(error_text(keyspace::ErrorId::kTooManyRequests), net::kRetryAfter);
     return;
