@@ -292,11 +292,13 @@ class FiveMachines(shell.Shell):
             each.join()
         history.wait_for(self.conclave("kv", "get", "job.once/last").strip())
 
-        successes = collections.Counter(int(line) // self.PERIOD_MS for line in history.output().splitlines() if line.isdigit())
+        # A caller writes its record again if the answer was lost with the leader. Each record is the millisecond of its call.
+        records = {int(line) for line in history.output().splitlines() if line.isdigit()}
+        successes = collections.Counter(record // self.PERIOD_MS for record in records)
         periods = range(min(successes), max(successes) + 1)
         killed = sum(code == -signal.SIGKILL for _, _, code in calls)
         print(f"{len(calls)} calls, {killed} killed, {leaders_killed} leaders killed; {len(successes)} of {len(periods)} periods succeeded")
-        self.assertEqual(set(successes.values()), {1})
+        self.assertEqual(set(successes.values()), {1}, sorted(records))
         self.assertTrue(killed and leaders_killed)
         # A slow machine may have no caller in some period. But a call that began and ended within one proves that it had a caller and a
         # quorum, and one that ended later was satisfied by a success of a period that it lived in.
