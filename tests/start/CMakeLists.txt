@@ -11,3 +11,5 @@ add_test(NAME start.addresses
 set_tests_properties(start.first_start start.restart start.segment_size start.addresses PROPERTIES TIMEOUT 300
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 set_tests_properties(start.addresses PROPERTIES SKIP_RETURN_CODE 77)
+# It needs gRPC for Python, which `./test` does not install.
+conclave_long_tests(start.restart)

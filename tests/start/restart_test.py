@@ -2,26 +2,53 @@
 """A restarted voter passes its health checks only once it counts towards the quorum."""
 import time
 
+import grpc
 from harness import suite
 from harness.calls import fetch
-from harness.shell import Shell, wait_until
+from harness.shell import LIMIT, Shell, wait_until
 
 ELECTION_TIMEOUT_SECONDS = 1
+SERVING = b"\x08\x01"
+
+
+def passes_grpc_check(server):
+    with grpc.insecure_channel(server.endpoint) as channel:
+        return channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=LIMIT, wait_for_ready=True) == SERVING
+
+
+def passes_grpc_watch(server):
+    with grpc.insecure_channel(server.endpoint) as channel:
+        return SERVING in channel.unary_stream("/grpc.health.v1.Health/Watch")(b"", timeout=LIMIT, wait_for_ready=True)
 
 
 class Restart(Shell):
+    def passes_etcdctl(self, server):
+        return self.run_command("etcdctl", "--endpoints", server.endpoint, "endpoint", "health", code=None).returncode == 0
+
     def test_a_voter_is_not_healthy_while_it_waits_for_a_silent_one(self):
         # Three of five keep the quorum, so reads through the restarted server work at once.
         servers = self.start_cluster(5)
         leader = servers.leader()
         silent, restarted, *_ = (server for server in servers.servers if server is not leader)
         silent.kill()
-        for path in ("/health", "/readyz"):
-            with self.subTest(path):
+
+        def tolerates_a_failure():
+            return "tolerates 1 more" in self.conclave("status", "--endpoints", leader.endpoint, code=None)
+
+        checks = {"/health": lambda: fetch(restarted, "/health").status == 200,
+                  "/readyz": lambda: fetch(restarted, "/readyz").status == 200,
+                  "gRPC's check": lambda: passes_grpc_check(restarted),
+                  "gRPC's watch": lambda: passes_grpc_watch(restarted),
+                  "etcdctl": lambda: self.passes_etcdctl(restarted),
+                  "status": tolerates_a_failure}
+        for name, check in checks.items():
+            with self.subTest(name):
                 restarted.stop()
+                wait_until("the leader misses it", lambda: not tolerates_a_failure())
                 began = time.monotonic()
                 restarted.start()
-                wait_until(f"{path} passes", lambda path=path: fetch(restarted, path).status == 200)
+                wait_until("it has a leader", lambda: "\netcd_server_has_leader 1" in fetch(restarted, "/metrics").text)
+                wait_until(f"{name} passes", check)
                 self.assertGreaterEqual(time.monotonic() - began, ELECTION_TIMEOUT_SECONDS)
 
 

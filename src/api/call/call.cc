@@ -6,6 +6,7 @@
 
 #include "api/call/fail_fast.h"
 #include "api/call/logins.h"
+#include "api/call/starting_voter.h"
 #include "api/gate/check_keys.h"
 #include "api/gate/needs.h"
 #include "base/assert.h"
@@ -24,6 +25,11 @@ constexpr std::string_view kUnknownVerdict = "unknown";
 
 bool fails_fast(Context& context, const net::ServerCall& wire) {
   return !context.role().has_leader() && context.is_cut_off() && asks_to_fail_fast(wire);
+}
+
+// `etcdctl endpoint health` sends a plain read of the key "health".
+bool is_etcd_health_check(const Method& method, ByteView message) {
+  return message == "\x0a\x06health" && method.path == "/etcdserverpb.KV/Range";
 }
 
 size_t memory_bytes_of(ByteView message) {
@@ -308,6 +314,9 @@ void Call::answer(std::string message) {
 
 void Call::on_message(ByteView message) {
   if (!is_open()) return;
+  // This precedes the access check, because etcdctl takes a denied permission for health.
+  if (is_etcd_health_check(method_, message) && context_.role().has_leader() && is_starting_voter(context_))
+    return fail(keyspace::GrpcCode::kUnavailable, kStartingVoterReason);
   if ((!held_requests_ || held_requests_->empty()) && !has_unverified_password()) {
     const access::Check check = check_access(message);
     if (check.allows()) return admit(message, check);

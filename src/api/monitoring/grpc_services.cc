@@ -7,6 +7,7 @@
 #include <google/protobuf/descriptor.pb.h>
 
 #include "api/call/call.h"
+#include "api/call/starting_voter.h"
 #include "api/call/stream_call.h"
 #include "base/assert.h"
 #include "conclave/v1/endpoint.pb.h"
@@ -23,8 +24,11 @@ namespace reflection = grpc::reflection::v1;
 using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
+constexpr Duration kStartPollInterval = std::chrono::milliseconds(100);
+
 health::HealthCheckResponse::ServingStatus serving_status_of(Context& context) {
-  return context.role().has_leader() ? health::HealthCheckResponse::SERVING : health::HealthCheckResponse::NOT_SERVING;
+  return context.role().has_leader() && !is_starting_voter(context) ? health::HealthCheckResponse::SERVING
+                                                                    : health::HealthCheckResponse::NOT_SERVING;
 }
 
 class HealthCheckCall final : public UnaryCall {
@@ -59,7 +63,7 @@ class HealthWatchCall final : public StreamCall {
     } else if (!request.service().empty()) {
       send_status(health::HealthCheckResponse::SERVICE_UNKNOWN);
     } else {
-      send_status(serving_status_of(context()));
+      update_status();
       context().role().listeners().add(role_listener_);
     }
   }
@@ -71,21 +75,26 @@ class HealthWatchCall final : public StreamCall {
  protected:
   void on_closed() override {
     context().role().listeners().remove(role_listener_);
+    context().timers().stop(role_listener_);
     StreamCall::on_closed();
   }
 
  private:
-  class HealthRoleListener final : public RoleListener {
+  class HealthRoleListener final : public RoleListener, public TimerTarget {
    public:
     explicit HealthRoleListener(HealthWatchCall& call) : call_(call) {}
-    void on_role_changed() override {
-      if (serving_status_of(call_.context()) != call_.last_status_)
-        call_.send_status(serving_status_of(call_.context()));
-    }
+    void on_role_changed() override { call_.update_status(); }
+    void on_timer(Instant) override { call_.update_status(); }
 
    private:
     HealthWatchCall& call_;
   };
+
+  void update_status() {
+    // No role changes when a starting voter begins to count.
+    if (is_starting_voter(context())) context().timers().set(role_listener_, context().now() + kStartPollInterval);
+    if (const auto status = serving_status_of(context()); status != last_status_) send_status(status);
+  }
 
   void send_status(health::HealthCheckResponse::ServingStatus status) {
     last_status_ = status;

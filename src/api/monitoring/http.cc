@@ -8,6 +8,7 @@
 
 #include <fmt/format.h>
 
+#include "api/call/starting_voter.h"
 #include "api/monitoring/metrics_text.h"
 
 namespace conclave::api {
@@ -127,10 +128,8 @@ void Http::probe_health(ProbeDone done) {
     done(kNoLeaderReason, {});
     return;
   }
-  // A rolling restart stops the next server as soon as this one is healthy, so it must count towards the quorum by
-  // then.
-  if (const auto status = context_.replica().raft().status(); status.voter && !status.identity_proven) {
-    done("this server has just started, and waits to hear from the other voters", {});
+  if (is_starting_voter(context_)) {
+    done(kStartingVoterReason, {});
     return;
   }
   if (probes_.size() >= kHealthProbesMax) {

@@ -146,7 +146,12 @@ class ViewBuilder {
                                  "volume, its newer directory may be hidden below the mount point.");
     }
     if (!view_.is_leaders_view()) return;
-    if (const auto lapse = inputs_.replica->upkeep().health().lapse_of(inputs_.now, member.id)) explain(*lapse, server);
+    if (const auto lapse = inputs_.replica->upkeep().health().lapse_of(inputs_.now, member.id))
+      return explain(*lapse, server);
+    if (member.role == MemberRole::kVoter && is_known && peer->boot.value() != 0 && !peer->identity_proven) {
+      count_as_down(server, "it has just started, and waits to hear from the other voters",
+                    "That takes up to an election timeout. If it lasts, check its links to the others.");
+    }
   }
 
   // What the server says of its disk only chooses the words.
