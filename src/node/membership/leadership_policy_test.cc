@@ -130,5 +130,19 @@ TEST_F(LeadershipPolicyTest, ARemovedServerRefusesAtOnceWhatItCannotDo) {
   for (const RequestId request_id : in_flight) EXPECT_NE(group_.kind(request_id), "none");
 }
 
+TEST_F(LeadershipPolicyTest, ARemovedServerGivesUpItsPendingWritesAtOnce) {
+  const uint64_t removed = next(leader_);
+  group_.should_drop = [](uint64_t, uint64_t, const std::string& frame) {
+    return testing::is_kind(frame, FrameKind::kForward);
+  };
+  const RequestId put = group_.put(removed, "key");
+  group_.advance(milliseconds(10));
+  ASSERT_EQ(group_.kind(put), "none");
+  const RequestId removal = group_.change_members(leader_, MemberChangeKind::kRemove, removed);
+  group_.advance(milliseconds(300));
+  ASSERT_EQ(group_.kind(removal), "done");
+  EXPECT_EQ(group_.kind(put), "unknown");
+}
+
 }  // namespace
 }  // namespace conclave::node
