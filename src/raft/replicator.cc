@@ -130,7 +130,9 @@ void Raft::handle(const Header& header, const AppendReply& reply) {
   Peer* peer = peers_.find_peer(header.from);
   peer->last_response_at = context_.now;
   peer->has_responded = true;
-  peer->denies_match = !reply.ok && reply.rejected_prev_index <= peer->match;
+  // A refusal that names no entry is only a sign of life, which a follower gives while a large frame arrives.
+  if (reply.ok || reply.rejected_prev_index != LogIndex())
+    peer->denies_match = !reply.ok && reply.rejected_prev_index <= peer->match;
   if (reply.round > peer->round) peer->round = reply.round;
   if (reply.promised_not_to_vote && reply.round >= first_promise_round_ &&
       heartbeat_round_ - reply.round < round_start_times_.size()) {

@@ -1,4 +1,5 @@
 // Tests that late answers count, and that no timer multiplies a payload.
+#include <algorithm>
 #include <deque>
 #include <utility>
 #include <variant>
@@ -137,6 +138,19 @@ TEST_F(SlowRaft, AFrameThatIsStillArrivingKeepsTheLeaderButConfirmsNoRead) {
   EXPECT_TRUE(cluster.server(1).reads.empty());
   run_for(milliseconds(1200));
   EXPECT_NE(cluster.raft(1).role(), Role::kLeader);
+}
+
+TEST_F(SlowRaft, AFollowerThatWaitsForAFrameHasForgottenNothing) {
+  write(1);
+  cluster.set_filter([](const Message& message) { return message.header.to == NodeId(3); });
+  for (int i = 0; i < 18; ++i) {
+    cluster.step(3, FrameArriving{.peer = NodeId(1)});
+    run_for(milliseconds(100));
+  }
+  const Peer& follower = *std::ranges::find(cluster.raft(1).peers(), NodeId(3), &Peer::id);
+  ASSERT_LT(cluster.now() - follower.last_response_at, seconds(1));
+  EXPECT_FALSE(follower.denies_match);
+  EXPECT_NE(follower.keeping_up_since, kNever);
 }
 
 TEST_F(SlowRaft, ALeaderWithNarrowLinksIsReplacedUntilAllProveNarrow) {
