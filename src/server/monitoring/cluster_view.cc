@@ -146,9 +146,11 @@ class ViewBuilder {
                                  "volume, its newer directory may be hidden below the mount point.");
     }
     if (!view_.is_leaders_view()) return;
-    if (const auto lapse = inputs_.replica->upkeep().health().lapse_of(inputs_.now, member.id))
-      return explain(*lapse, server);
-    if (member.role == MemberRole::kVoter && is_known && peer->boot.value() != 0 && !peer->identity_proven) {
+    const auto lapse = inputs_.replica->upkeep().health().lapse_of(inputs_.now, member.id);
+    const bool is_starting =
+        member.role == MemberRole::kVoter && is_known && peer->boot.value() != 0 && !peer->identity_proven;
+    if (lapse && (!is_starting || *lapse != node::Lapse::kNotKeepingUp)) return explain(*lapse, server);
+    if (is_starting) {
       count_as_down(server, "it has just started, and waits to hear from the other voters",
                     "That takes up to an election timeout. If it lasts, check its links to the others.");
     }
