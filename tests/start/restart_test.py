@@ -1,10 +1,11 @@
 #!/usr/bin/python3
 """A restarted voter passes its health checks only once it counts towards the quorum."""
+import shutil
 import time
 
 import grpc
 from harness import suite
-from harness.calls import fetch
+from harness.calls import encoded, fetch
 from harness.shell import LIMIT, Shell, wait_until
 
 ELECTION_TIMEOUT_SECONDS = 1
@@ -50,6 +51,28 @@ class Restart(Shell):
                 wait_until("it has a leader", lambda: "\netcd_server_has_leader 1" in fetch(restarted, "/metrics").text)
                 wait_until(f"{name} passes", check)
                 self.assertGreaterEqual(time.monotonic() - began, ELECTION_TIMEOUT_SECONDS)
+
+    def test_etcdctl_is_refused_before_the_voter_knows_a_leader(self):
+        # Its read would otherwise wait for the leader, and then pass.
+        servers = self.start_cluster(3).servers
+        for server in servers:
+            server.kill()
+        servers[0].start()
+        wait_until("it listens", servers[0].listening)
+        answer = fetch(servers[0], "/v3/kv/range", {"key": encoded("health")})
+        self.assertIn("has just started", answer.text)
+
+    def test_a_voter_that_has_lost_its_data_is_healthy_only_once_it_is_admitted(self):
+        servers = self.start_cluster(3)
+        leader = servers.leader()
+        emptied = next(server for server in servers.servers if server is not leader)
+        for name, check in {"/health": type(emptied).healthy, "etcdctl": self.passes_etcdctl}.items():
+            with self.subTest(name):
+                emptied.kill()
+                shutil.rmtree(emptied.data)
+                emptied.start()
+                wait_until(f"{name} passes", lambda check=check: check(emptied))
+                self.assertEqual(fetch(emptied, "/readyz/non_learner").text, "ok\n")
 
 
 if __name__ == "__main__":

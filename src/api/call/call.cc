@@ -315,7 +315,7 @@ void Call::answer(std::string message) {
 void Call::on_message(ByteView message) {
   if (!is_open()) return;
   // This precedes the access check, because etcdctl takes a denied permission for health.
-  if (is_etcd_health_check(method_, message) && context_.role().has_leader() && is_starting_voter(context_))
+  if (is_etcd_health_check(method_, message) && is_starting_voter(context_))
     return fail(keyspace::GrpcCode::kUnavailable, kStartingVoterReason);
   if ((!held_requests_ || held_requests_->empty()) && !has_unverified_password()) {
     const access::Check check = check_access(message);

@@ -10,11 +10,16 @@
 namespace conclave::api {
 
 inline constexpr std::string_view kStartingVoterReason =
-    "this server has just started, and waits to hear from the other voters";
+    "this server has just started, and does not count towards the quorum yet";
 
+// It waits to hear from the other voters or, if it has lost its data, for the leader to admit it anew. An empty server
+// does not know its role yet, so it may be a voter.
 [[nodiscard]] inline bool is_starting_voter(Context& context) {
-  const raft::Status status = context.replica().raft().status();
-  return status.voter && !status.identity_proven;
+  const raft::Raft& raft = context.replica().raft();
+  const Member* const self = raft.membership().find(context.options().self);
+  if (self != nullptr && self->role != MemberRole::kVoter) return false;
+  const raft::Status status = raft.status();
+  return !status.voter || !status.identity_proven;
 }
 
 }  // namespace conclave::api

@@ -466,6 +466,27 @@ TEST_F(ClusterTest, Health) {
   EXPECT_EQ(check(leader), HealthCheckResponse::NOT_SERVING);
 }
 
+TEST(GrpcHealth, AServerThatHasJustStartedServesOnceItHasCaughtUp) {
+  using grpc::health::v1::HealthCheckRequest;
+  using grpc::health::v1::HealthCheckResponse;
+  Cluster cluster(Cluster::Options{.servers = 3});
+  cluster.server(3).is_partitioned = true;
+  const int64_t revision = cluster.put("missed", "", 0, cluster.elect());
+  const auto watch = cluster.open("/grpc.health.v1.Health/Watch", 3);
+  watch->send_request(HealthCheckRequest());
+  cluster.server(3).is_partitioned = false;
+  // Each round is one hop of the messages, so the server learns of its leader before it has the entries.
+  for (int round = 0; round < 100; ++round) {
+    cluster.clock.instant += 20ms;
+    cluster.run_one_round();
+    if (watch->sent.size() > 1) {
+      ASSERT_EQ(cluster.keyspace(3).revision(), Revision(revision));
+    }
+  }
+  ASSERT_EQ(watch->sent.size(), 2U);
+  EXPECT_EQ(watch->answer<HealthCheckResponse>(1).status(), HealthCheckResponse::SERVING);
+}
+
 TEST_F(ClusterTest, HealthIsWatched) {
   using grpc::health::v1::HealthCheckRequest;
   using grpc::health::v1::HealthCheckResponse;

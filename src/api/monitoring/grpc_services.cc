@@ -26,9 +26,14 @@ using keyspace::GrpcCode;
 
 constexpr Duration kStartPollInterval = std::chrono::milliseconds(100);
 
+// The other kinds of health check make a read, which waits until the server has caught up. This kind must ask.
+bool is_starting(Context& context) {
+  return is_starting_voter(context) || context.replica().lag(context.now()) == Duration::max();
+}
+
 health::HealthCheckResponse::ServingStatus serving_status_of(Context& context) {
-  return context.role().has_leader() && !is_starting_voter(context) ? health::HealthCheckResponse::SERVING
-                                                                    : health::HealthCheckResponse::NOT_SERVING;
+  return context.role().has_leader() && !is_starting(context) ? health::HealthCheckResponse::SERVING
+                                                              : health::HealthCheckResponse::NOT_SERVING;
 }
 
 class HealthCheckCall final : public UnaryCall {
@@ -91,8 +96,8 @@ class HealthWatchCall final : public StreamCall {
   };
 
   void update_status() {
-    // No role changes when a starting voter begins to count.
-    if (is_starting_voter(context())) context().timers().set(role_listener_, context().now() + kStartPollInterval);
+    // No role changes when a server has caught up, or begins to count.
+    if (is_starting(context())) context().timers().set(role_listener_, context().now() + kStartPollInterval);
     if (const auto status = serving_status_of(context()); status != last_status_) send_status(status);
   }
 
