@@ -4,6 +4,7 @@ import shutil
 import time
 
 import grpc
+
 from harness import suite
 from harness.calls import encoded, fetch
 from harness.shell import LIMIT, Shell, wait_until
