@@ -97,6 +97,8 @@ void add_layers_suite() {
   suite.rare_coverage_marks = {"candidate_has_a_key", "client_claim_lost_while_away", "client_orphan_released",
                                "pool_item_not_given_back", "queue_task_buried", "session_attached_after_large_entry",
                                "session_operation_again", "session_refused_before", "pool_worker_probed",
+                               // This takes a task's last attempt, and ten rests of a worker that is set aside.
+                               "queue_worker_probed",
                                // This suite has no schedules. The schedules suite demands these marks.
                                "schedule_fired", "schedule_reset", "schedule_run_dropped", "schedule_waits_for_clocks",
                                // This suite moves no namespace.
