@@ -15,7 +15,7 @@ else()
   return()
 endif()
 
-foreach(library base raft wal keyspace coordination node net api access timeline native_proto proto timeline_proto)
+foreach(library base raft wal keyspace coordination node net api)
   # The ordinary build checks the warnings. Those about the profile and the precompiled header would only be noise here.
   target_compile_options(conclave_${library} PRIVATE ${flags} -w)
 endforeach()

@@ -17,11 +17,6 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --system --add safe.directory "$PWD"
-      # The profiled server is trained with the Go library, for which Debian's Go is too old.
-      - uses: actions/setup-go@v7
-        with:
-          go-version: stable
-          cache: false
       # The libraries are the same for both architectures, so one job builds them.
       - run: tools/package/build_packages.sh ${{ matrix.architecture == 'amd64' && '--with-libraries' || '' }} ${{ matrix.architecture }}
         env:

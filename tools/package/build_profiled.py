@@ -7,12 +7,11 @@ import os
 import subprocess
 import sys
 
-from harness import ROOT, go_tools
+from harness import ROOT
 from harness.cluster import Cluster
 
 BUILD = ROOT / "build/profiled"
 BINARY = BUILD / "conclave"
-GO_PROGRAM = ROOT / "bench/go"
 TRAINING = (
     "kv --workload put --clients 256 --connections 8",
     "kv --workload put --clients 256 --connections 256 --value-bytes 512",
@@ -21,8 +20,6 @@ TRAINING = (
     "locks --workload contended --clients 64 --connections 16",
     "queue --clients 64",
 )
-# The libraries' stream runs through code that `conclave bench` does not reach.
-LIBRARY_TRAINING = ("-load tasks", "-load locks")
 
 
 def build(profile: str) -> None:
@@ -40,14 +37,11 @@ def train() -> None:
     with Cluster("conclave", 3, BINARY) as cluster:
         for load in TRAINING:
             subprocess.run([BINARY, "bench", *load.split(), "--for", "5s", "--endpoints", cluster.endpoints], env=elsewhere, check=True)
-        for load in LIBRARY_TRAINING:
-            go_tools.go(GO_PROGRAM, "run", ".", *load.split(), "-for", "8s", "-endpoints", cluster.endpoints)
     if not any((BUILD / "src/keyspace").rglob("*.gcda")):
         sys.exit("build_profiled: the servers wrote no profile")
 
 
 def main() -> None:
-    go_tools.require(GO_PROGRAM)
     build("generate")
     train()
     build("use")
