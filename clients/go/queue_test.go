@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -50,6 +51,19 @@ func TestPostponingIsARetryAtAnOlderServer(t *testing.T) {
 	}))
 	defer older.Close()
 	equal(t, postponeTwice(t, conclave.Config{Endpoints: []string{older.URL}, OnlyGivenEndpoints: true}), "[1 2 3] 1")
+}
+
+func TestRandomNamesOfOneMomentAreNeighbours(t *testing.T) {
+	client, names := connect(t), map[string]bool{}
+	for range 20 {
+		before := uint16(time.Now().UnixNano() >> 26)
+		name := must(client.Enqueue(ctx, nameOf(t), conclave.NewTask{})).Name
+		after := uint16(time.Now().UnixNano() >> 26)
+		equal(t, len(name), 24)
+		equal(t, uint16(must(strconv.ParseUint(name[:4], 16, 16)))-before <= after-before, true)
+		names[name[4:]] = true
+	}
+	equal(t, len(names), 20)
 }
 
 func TestAQueueSaysWhyItsTasksWait(t *testing.T) {

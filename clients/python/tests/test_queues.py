@@ -47,6 +47,13 @@ def test_tasks_are_listed_shown_cancelled_and_purged(client):
     assert client.purge_queue("q") == conclave.Purged(2, 0) and len(client.queue_tasks("q/eu")) == 1
 
 
+def test_random_names_of_one_moment_are_neighbours(client):
+    before = time.time_ns() >> 26
+    names = [client.enqueue("q", "") for _ in range(20)]
+    steps = {f"{step & 0xffff:04x}" for step in range(before, (time.time_ns() >> 26) + 1)}
+    assert all(len(name) == 24 and name[:4] in steps for name in names) and len({name[4:] for name in names}) == 20
+
+
 def test_a_retry_and_a_purge_add_up_their_parts(client):
     for _ in range(3):
         client.enqueue_many("q.dead", [""] * 100)

@@ -104,8 +104,10 @@ class Batch:
 
 
 def _random_stem() -> str:
-    """The time keeps apart the copies of a machine that were started from one snapshot of its memory."""
-    return f"{_random.getrandbits(88) ^ time.time_ns():022x}"
+    """Begins with the time in steps of 67 ms, because the servers are faster if the tasks of one moment are neighbours among their keys."""
+    time_ns = time.time_ns()
+    # The exact time keeps apart the copies of a machine that were started from one snapshot of its memory.
+    return f"{(time_ns >> 26) & 0xffff:04x}{_random.getrandbits(72) ^ time_ns:018x}"
 
 
 def _key_guards(guard: Grant) -> list[Message]:
