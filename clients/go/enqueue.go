@@ -61,7 +61,7 @@ func (s Store) Enqueue(ctx context.Context, queue string, task NewTask, options 
 }
 
 // randomStem begins with the time, in steps of 67 ms that repeat after 73 minutes. The tasks of one moment are then neighbours
-// among the servers' keys, which saves a tenth of their CPU time. The random bytes alone keep the names apart.
+// among the servers' keys, which saves cache misses there. The nine random bytes that follow make the name unique.
 func randomStem() []byte {
 	stem := randomBytes(11)
 	binary.BigEndian.PutUint16(stem, uint16(time.Now().UnixNano()>>26))
