@@ -237,6 +237,9 @@ void NodeServer::start_replica(node::RecoveredReplica found) {
   if (knobs_.timeline_bytes > 0) start_timeline();
   attach_to_network();
   replica_->start(now());
+  std::vector<node::StorageResult> changes;
+  storage_->journal().report_space(changes);
+  for (node::StorageResult& change : changes) replica_->on_storage(now(), std::move(change));
   for (const NodeId peer : linked_peers_) replica_->on_link_up(now(), member_id_of_peer(peer));
   run_loop_turn();
 }

@@ -188,6 +188,17 @@ std::vector<uint32_t> Log::drop_released_segments(Manifest& manifest, bool newes
   return slots;
 }
 
+// A spare that only refills the reserve takes no normal batch. If the disk did not stay full then, the leader could
+// count on this server, and let a healthy one stop.
+void Log::add_spare(uint32_t slot) {
+  spare_slots_.push_back(slot);
+  if (!needs_spare_segments()) disk_full_ = false;
+}
+
+uint64_t Log::missing_spare_bytes() const {
+  return needs_spare_segments() ? (options_.reserve_segments + 1 - spare_slots_.size()) * manifest_.segment_bytes : 0;
+}
+
 Status Log::recycle_segments(std::span<const uint32_t> slots) {
   for (const uint32_t slot : slots) {
     const std::string path = segment_path(slot);
@@ -203,8 +214,7 @@ Status Log::recycle_segments(std::span<const uint32_t> slots) {
     }
     const size_t spares = spare_slots_.size() + (requested_spare_slot_ ? 1 : 0);
     if (size == manifest_.segment_bytes && spares < options_.reserve_segments + kSparesBeyondReserve) {
-      spare_slots_.push_back(slot);
-      disk_full_ = false;
+      add_spare(slot);
       continue;
     }
     Status removed = disk_.remove(path);
@@ -213,7 +223,7 @@ Status Log::recycle_segments(std::span<const uint32_t> slots) {
     // On a copy-on-write file system even a deletion can fail for lack of space. If the file has its full size, keep it
     // as a spare. If it was truncated, it is deleted at the next start.
     REACHED(wal_no_space_to_remove);
-    if (size == manifest_.segment_bytes) spare_slots_.push_back(slot);
+    if (size == manifest_.segment_bytes) add_spare(slot);
   }
   return {};
 }
@@ -284,8 +294,7 @@ Result<bool> Log::step_spare_creation() {
   }
   if (!*made) return false;
   slot_being_created_.reset();
-  spare_slots_.push_back(slot);
-  disk_full_ = false;
+  add_spare(slot);
   return true;
 }
 
@@ -298,9 +307,7 @@ Status Log::create_spare_segment() {
 
 Status Log::reclaim_released_segments() {
   if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_message_);
-  if (needs_spare_segments()) RETURN_IF_ERROR(fail_if_fatal(recycle_released_segments()));
-  if (!needs_spare_segments()) disk_full_ = false;
-  return {};
+  return needs_spare_segments() ? free_released_segments() : Status();
 }
 
 Result<bool> Log::give_up_spare_segments(uint64_t bytes) {
@@ -332,8 +339,11 @@ std::optional<uint32_t> Log::request_spare_segment() {
 void Log::finish_spare_request(uint32_t slot, bool is_created) {
   ASSERT(requested_spare_slot_ == slot);
   requested_spare_slot_.reset();
-  disk_full_ = !is_created && needs_spare_segments();
-  if (is_created) spare_slots_.push_back(slot);
+  if (is_created) {
+    add_spare(slot);
+  } else {
+    disk_full_ = needs_spare_segments();
+  }
 }
 
 Result<std::vector<Entry>> Log::read(GroupId group, LogIndex from, LogIndex to, uint64_t bytes_max) {
@@ -409,8 +419,7 @@ Space Log::space() const {
     space.live_bytes += segment.sealed ? uint64_t{segment.end_sector} * kSectorBytes : manifest_.segment_bytes;
   }
   space.full = disk_full_;
-  if (disk_full_ && needs_spare_segments())
-    space.missing_spare_bytes = (options_.reserve_segments + 1) * manifest_.segment_bytes - space.spare_bytes;
+  if (disk_full_) space.missing_spare_bytes = missing_spare_bytes();
   return space;
 }
 

@@ -166,6 +166,8 @@ class Log {
   Status recycle_segments(std::span<const uint32_t> slots);
   Status commit_manifest(Manifest manifest);
   [[nodiscard]] bool needs_spare_segments() const { return spare_slots_.size() <= options_.reserve_segments; }
+  [[nodiscard]] uint64_t missing_spare_bytes() const;
+  void add_spare(uint32_t slot);
   // Does one step of creating a spare segment. Returns true when the segment is complete.
   Result<bool> step_spare_creation();
   Status create_spare_segment();

@@ -44,6 +44,8 @@ Result<Log::Opened> Log::open(env::Disk& disk, LogOptions options) {
   ASSIGN_OR_RETURN(log->lock_, disk.lock());
   Recovery recovery;
   RETURN_IF_ERROR(log->recover(recovery));
+  // A spare would fail only after the server has told its peers that it has space.
+  log->disk_full_ = disk.free_bytes().value_or(UINT64_MAX) < log->missing_spare_bytes();
   return Opened{.log = std::move(log), .recovery = std::move(recovery)};
 }
 

@@ -7,6 +7,9 @@ full_disk_test.py [--conclave BINARY] [unittest's arguments]
 """
 import base64
 import contextlib
+import random
+import re
+import subprocess
 import time
 
 import own_disks
@@ -14,11 +17,13 @@ from sick_voter import BesideASickVoter
 
 from harness import HOST, cluster, suite, use_full_size_servers
 from harness.calls import fetch
+from harness.child import popen
 from harness.codes import UNAVAILABLE
 from harness.wait import wait_until
 
 DISK = "500m"
-VALUE = base64.b64encode(bytes(80_000)).decode()
+# A snapshot of zeros could fit into the few blocks that a full server frees, and the log would then have space again.
+VALUE = base64.b64encode(random.Random(1).randbytes(1_000) + bytes(79_000)).decode()
 # Seconds: a second is what is promised, on a machine that has nothing else to do.
 LIMIT = 5
 
@@ -104,6 +109,28 @@ class FullDisk(BesideASickVoter):
         self.expect_the_others_to_be_needed(sick, f"the disk of {sick.name} is full")
         self.expect_it_can_be_taken_out(sick)
 
+    def test_a_waiting_stop_gets_no_permit_while_a_full_server_frees_its_log_and_restarts(self):
+        sick, healthy = self.servers[:2]
+        # The log needs four segments of 64 MiB. This holds three, and the snapshots that free them.
+        own_disks.resize(sick, "250m")
+        self.cluster.start()
+        wait_until("it is known to be full", lambda: "disk_full" in self.findings(healthy))
+        waiting = popen([self.OPTIONS.conclave, "member", "may-stop", healthy.name, "--endpoints", healthy.endpoint],
+                        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.addCleanup(waiting.wait)
+        self.addCleanup(waiting.kill)
+        # This is a little more than a segment. The full server can store the rest only by freeing its log.
+        for _ in range(85):
+            wait_until("a write succeeds", lambda: self.write(healthy))
+        wait_until("it has stored them", lambda: self.has_stored_all(sick), limit=60)
+        self.assertEqual(sick.stop(), 0)
+        sick.start()
+        wait_until("it listens", sick.listening)
+        self.assertIn(sick.name, self.leaders_refusal_to_stop(healthy, healthy))
+        self.assertIsNone(waiting.poll())
+        events = re.findall(r"event=(disk_full|disk_has_space|started)\b", sick.log.read_text())
+        self.assertEqual(events, ["disk_full", "started"] * 2)
+
     def test_all_disks_are_full(self):
         self.cluster.start()
         self.expect_only_releases_on_full(self.servers)
@@ -141,6 +168,9 @@ class FullDisk(BesideASickVoter):
         self.filler(sick).unlink()
         wait_until("it makes a segment", lambda: last_segment() > 4, limit=60)
         self.assertLess(last_segment(), 100, "each try has taken a number")
+
+    def has_stored_all(self, server):
+        return any(each["name"] == server.name and not int(each.get("entries_behind", 0)) for each in self.status()["servers"])
 
     def caught_up(self, server):
         for each in self.status()["servers"]:

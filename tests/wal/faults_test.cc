@@ -121,6 +121,50 @@ TEST(Faults, AFullDiskRefusesAndRecoversByItself) {
   EXPECT_LE(log.space().live_segments + log.space().spare_segments, had);
 }
 
+TEST(Faults, ADiskStaysFullWhileSparesOnlyRefillTheReserve) {
+  TraceDisk disk;
+  auto opened = Log::open(disk, options()).value();
+  Log& log = *opened.log;
+  while (log.maintain_spare_segments().value()) {
+  }
+  ASSERT_TRUE(log.give_up_spare_segments(1).value());
+  disk.set_capacity(0);
+  Batch batch;
+  uint64_t index = 0;
+  while (log.space().spare_segments == kReserveSegments) {
+    batch.clear();
+    batch.append(kGroup, command(++index, 1, 2000));
+    batch.set_urgency(Urgency::kUrgent);
+    ASSERT_TRUE(log.write(batch));
+  }
+  ASSERT_TRUE(log.full());
+  batch.clear();
+  batch.release(kGroup, LogIndex(index - 1));
+  ASSERT_TRUE(log.write(batch));
+  ASSERT_TRUE(log.free_released_segments());
+  ASSERT_EQ(log.space().spare_segments, kReserveSegments);
+  EXPECT_TRUE(log.full());
+}
+
+TEST(Faults, ALogIsFullFromItsOpeningUntilItHasAllItsSpares) {
+  TraceDisk memory;
+  env::ForwardingDisk disk(memory);
+  EXPECT_FALSE(Log::open(disk, options()).value().log->full());
+  disk.full = true;
+  auto opened = Log::open(disk, options()).value();
+  Log& log = *opened.log;
+  disk.full = false;
+  ASSERT_EQ(log.space().spare_segments, 0U);
+  while (const auto slot = log.request_spare_segment()) {
+    EXPECT_TRUE(log.full()) << log.space().spare_segments << " spares";
+    SegmentMaker maker(disk, log.segment_bytes());
+    while (!maker.step(*slot).value()) {
+    }
+    log.finish_spare_request(*slot, true);
+  }
+  EXPECT_FALSE(log.full());
+}
+
 // Simulates a copy-on-write file system, on which deleting a file fails when the disk is full.
 class NoSpaceToRemove final : public env::ForwardingDisk {
  public:

@@ -29,7 +29,7 @@ void Journal::add(StorageJob job) {
     log_->stop_for_missed_file(missed->error);
   } else if (const auto* made = std::get_if<SegmentCreatedJob>(&job)) {
     log_->finish_spare_request(made->slot, made->is_created);
-    if (made->is_created) request_spare_segment();
+    if (made->is_created) request_spare_if_needed();
   }
 }
 
@@ -97,13 +97,16 @@ Status Journal::tidy_log(bool quiet, std::vector<StorageResult>& results) {
 }
 
 void Journal::request_spare_segment() {
-  // While the disk is full, only do_idle_work() requests a spare segment.
-  if (!log_->full()) request_spare_if_needed();
+  // A full follower goes on writing until its segment ends, and may not be idle before then.
+  if (!log_->full() || clock_.now() >= busy_space_retry_at_) request_spare_if_needed();
 }
 
 void Journal::request_spare_if_needed() {
   if (has_lost_file() || (has_given_up_spares_ && !log_->full())) return;
-  if (const auto slot = log_->request_spare_segment()) outgoing_jobs_.emplace_back(CreateSegmentJob{.slot = *slot});
+  const std::optional<uint32_t> slot = log_->request_spare_segment();
+  if (!slot) return;
+  outgoing_jobs_.emplace_back(CreateSegmentJob{.slot = *slot});
+  busy_space_retry_at_ = clock_.now() + kSpaceRetryDelayMax;
 }
 
 Status Journal::give_up_spares() {
@@ -131,7 +134,10 @@ Status Journal::follow_up_writes() {
     const bool has_new_snapshot = group.extent.snapshot != state->snapshot_last.index;
     if (!has_released && !has_committed && !has_new_snapshot && !log_->full()) continue;
     if (has_new_snapshot) has_given_up_spares_ = false;
-    if (has_released) RETURN_IF_ERROR(log_->free_released_segments());
+    if (has_released) {
+      RETURN_IF_ERROR(log_->free_released_segments());
+      busy_space_retry_at_ = Instant::min();
+    }
     const wal::LogExtent extent = log_->extent(id);
     if (std::exchange(group.extent, extent) != extent || has_released)
       outgoing_jobs_.emplace_back(LogChangedJob{.group = id, .extent = extent});

@@ -86,6 +86,7 @@ class Journal {
   bool reported_disk_full_ = false;
   bool reported_lost_file_ = false;
   Instant next_file_check_at_ = Instant::min();
+  Instant busy_space_retry_at_ = Instant::min();
   Duration space_retry_delay_{};  // set by do_idle_work()
 };
 

@@ -12,6 +12,7 @@
 #include "env/posix/disk.h"
 #include "env/testing/temporary_directory.h"
 #include "keyspace/commands/command.h"
+#include "node/testing/stepped_server.h"
 #include "node/testing/watched_disk.h"
 
 namespace conclave::node {
@@ -606,6 +607,29 @@ TEST(Storage, AFullDiskIsReportedAndUrgentWritesUseTheReserve) {
   EXPECT_EQ(full_in(results), false);
   EXPECT_FALSE(server.storage->space_gauge().full());
   EXPECT_FALSE(server.storage->space_retry_delay());
+}
+
+TEST(Storage, AFullLogThatIsNeverIdleLooksForSpaceEveryTenSeconds) {
+  const env::TemporaryDirectory directory;
+  const auto posix = env::PosixDisk::open_directory(directory.path()).value();
+  env::ForwardingDisk disk(*posix);
+  testing::SteppedClock clock;
+  const StorageOptions options{.owner = {.cluster = kCluster, .node = NodeId(1)},
+                               .segment_bytes = wal::kSegmentBytesMin};
+  const auto storage = Storage::open(disk, clock, options).value().storage;
+  const auto is_full_after = [&](int seconds) {
+    clock.instant += std::chrono::seconds(seconds);
+    storage->journal().request_spare_segment();
+    std::vector<StorageResult> results;
+    while (storage->work(results) && storage->has_work()) {
+    }
+    return storage->space().full;
+  };
+  disk.full = true;
+  ASSERT_TRUE(is_full_after(0));
+  disk.full = false;
+  EXPECT_TRUE(is_full_after(9));
+  EXPECT_FALSE(is_full_after(1));
 }
 
 }  // namespace

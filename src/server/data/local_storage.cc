@@ -86,6 +86,10 @@ void LocalStorage::take(DataDirectory data) {
   has_caught_up_ = data.has_caught_up;
   lock_ = std::move(data.lock);
   if (data.doubt) return;
+  // The replica must know of a full disk before it first speaks to its peers, so this cannot be left to the threads.
+  std::vector<node::StorageResult> changes;
+  data.opened.storage->journal().report_space(changes);
+  for (const node::StorageResult& change : changes) note_space(std::get<node::SpaceChanged>(change));
   threads_ = std::make_shared<StorageThreads>(
       std::move(data.opened.storage), loop_,
       [this](std::vector<node::StorageResult> results) { deliver(std::move(results)); });
@@ -98,17 +102,19 @@ std::optional<node::RecoveredReplica> LocalStorage::take_recovered() {
   return std::exchange(recovered_, std::nullopt);
 }
 
+void LocalStorage::note_space(const node::SpaceChanged& changed) {
+  disk_full_ = changed.full;
+  if (disk_full_) {
+    log_warning("disk_full", "the disk has no space for another segment of the log");
+    next_space_warning_at_ = loop_.now() + std::chrono::seconds(3);  // by then it has been measured again
+  } else {
+    log_info("disk_has_space", "the disk has space for the log again");
+  }
+}
+
 void LocalStorage::deliver(std::vector<node::StorageResult> results) {
   for (node::StorageResult& result : results) {
-    if (const auto* changed = std::get_if<node::SpaceChanged>(&result)) {
-      disk_full_ = changed->full;
-      if (disk_full_) {
-        log_warning("disk_full", "the disk has no space for another segment of the log");
-        next_space_warning_at_ = loop_.now() + std::chrono::seconds(3);  // by then it has been measured again
-      } else {
-        log_info("disk_has_space", "the disk has space for the log again");
-      }
-    }
+    if (const auto* changed = std::get_if<node::SpaceChanged>(&result)) note_space(*changed);
     if (const auto* changed = std::get_if<node::LostFileChanged>(&result)) {
       lost_file_ = changed->file;
       if (lost_file_.empty()) {

@@ -70,6 +70,7 @@ class LocalStorage {
   void run_file_work(std::function<void()> work, std::function<void()> done = {}, bool holds_log = true);
   void save_identity(std::string_view failure);
   void take(DataDirectory data);
+  void note_space(const node::SpaceChanged& changed);
   void deliver(std::vector<node::StorageResult> results);
 
   net::Loop& loop_;
