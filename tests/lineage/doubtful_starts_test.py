@@ -216,6 +216,8 @@ class LostForGood(WithData):
 
     def test_the_history_comes_back_when_it_can_be_read(self):
         (server,) = self.servers
+        # The history is written once a second, so the kills of setUp can leave a gap where its grant was.
+        self.token()
         server.stop()
         self.make_unreadable(server.data / "timeline")
         self.start(server)
