@@ -38,6 +38,11 @@ Result<WriteTimes> time_writes(env::Clock& clock, env::File& direct, env::File& 
   return WriteTimes{.direct = direct_times[kRounds / 2], .buffered = buffered_times[kRounds / 2]};
 }
 
+Status remove_probe_if_present(env::Disk& disk) {
+  const Status removed = disk.remove(kProbePath);
+  return !removed && removed.error().code == ErrorCode::kNotFound ? Status() : removed;
+}
+
 }  // namespace
 
 std::string_view to_string(WritePath path) {
@@ -60,17 +65,17 @@ Status choose_write_path(env::Disk& disk, env::Clock* clock, WritePath& path, st
   // Probe with a separate file of zeros, which recovery cannot mistake for log data.
   env::AlignedBuffer zeros(kProbeBytes);
   std::memset(zeros.data(), 0, kProbeBytes);
-  Status removed = disk.remove(kProbePath);
-  if (!removed && removed.error().code != ErrorCode::kNotFound) return removed;
+  RETURN_IF_ERROR(remove_probe_if_present(disk));
   {
-    ASSIGN_OR_RETURN(const auto file, disk.open(kProbePath, {.mode = env::OpenMode::kCreate}));
-    const Status written = file->write_durable(0, ByteView(zeros.data(), kProbeBytes));
+    const auto file = disk.open(kProbePath, {.mode = env::OpenMode::kCreate});
+    const Status written =
+        file ? (*file)->write_durable(0, ByteView(zeros.data(), kProbeBytes)) : std::unexpected(file.error());
     if (!written && written.error().code == ErrorCode::kNoSpace) {
       // A full disk must not prevent startup, because the log may still have spare segments.
       REACHED(wal_no_space_for_probe);
       path = WritePath::kBuffered;
       explanation = "buffered writes and fdatasync: no disk space to test direct I/O";
-      return disk.remove(kProbePath);
+      return remove_probe_if_present(disk);
     }
     RETURN_IF_ERROR(written);
   }
