@@ -51,6 +51,8 @@ inline constexpr uint64_t kWorkersFeatureLevel = 10;
 
 // Records of what services have declared.
 inline constexpr uint64_t kDeclarationsFeatureLevel = 11;
+// A server tells its peers if it has no space for a snapshot.
+inline constexpr uint64_t kSnapshotSpaceFeatureLevel = 11;
 
 inline constexpr uint64_t kFeatureLevelMax = 11;
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <variant>
 
+#include "base/feature_levels.h"
 #include "base/overloaded.h"
 #include "raft/codec.h"
 
@@ -68,7 +69,7 @@ void Replica::on_frame(Instant now, NodeId from, ByteView frame) {
                  [&](const StateDigest& body) { digest_exchange_.on(now, from, body); },
                  [&](const LeaderAppliedIndex& body) { lag_monitor_.on(now, from, body); },
                  [&](const LeaderEligibility& body) {
-                   upkeep_.on_heard(from, body.disk_full);
+                   upkeep_.on_heard(from, body);
                    leadership_policy_.on(now, from, body);
                  },
                  [&](const WallClockQuery& body) { wall_clocks_.on(now, from, body); },
@@ -103,6 +104,7 @@ void Replica::on_storage(Instant now, StorageResult result) {
                  [&](StateLoaded& body) { applier_.on(now, body); },
                  [&](const SpaceChanged& body) { leadership_policy_.on(now, body); },
                  [&](const WritePersisted& body) {
+                   leadership_policy_.warn_leader_if_lacking_space();
                    driver_.on(now, body);
                    snapshotter_.on_persisted(body);
                  },
@@ -133,6 +135,8 @@ void Replica::flush(Instant now) {
   lag_monitor_.announce_if_due(now);
   upkeep_.run_if_due(now);
   leadership_policy_.set_may_stop(now, upkeep_.record().permit_of(context_.options.raft.self) != nullptr);
+  leadership_policy_.set_lacks_snapshot_space(
+      now, disk_budget_.lacks_snapshot_space() && feature_level() >= kSnapshotSpaceFeatureLevel);
   leadership_policy_.announce_if_due(now);
   leadership_policy_.transfer_if_due(now);
   wall_clocks_.flush(now);

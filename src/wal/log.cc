@@ -320,6 +320,10 @@ Result<bool> Log::give_up_spare_segments(uint64_t bytes) {
   return true;
 }
 
+void Log::check_space_for_spares() {
+  if (disk_.free_bytes().value_or(UINT64_MAX) < missing_spare_bytes()) disk_full_ = true;
+}
+
 Result<bool> Log::maintain_spare_segments() {
   RETURN_IF_ERROR(reclaim_released_segments());
   if (!needs_spare_segments()) return false;

@@ -113,6 +113,8 @@ class Log {
   [[nodiscard]] Status free_released_segments() { return fail_if_fatal(recycle_released_segments()); }
   // Deletes spares beyond the reserve, but only if that frees `bytes`. Returns whether it has.
   [[nodiscard]] Result<bool> give_up_spare_segments(uint64_t bytes);
+  // Marks the log as full if the spares that it lacks would not fit, without trying to create them.
+  void check_space_for_spares();
 
   // Reads the entries in [from, to], stopping at a hole or at `bytes_max` but returning at least one. Fails with
   // kOutOfRange if `from` is not in the log, or with kUnreadable if that entry is damaged.

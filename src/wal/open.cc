@@ -45,7 +45,7 @@ Result<Log::Opened> Log::open(env::Disk& disk, LogOptions options) {
   Recovery recovery;
   RETURN_IF_ERROR(log->recover(recovery));
   // A spare would fail only after the server has told its peers that it has space.
-  log->disk_full_ = disk.free_bytes().value_or(UINT64_MAX) < log->missing_spare_bytes();
+  log->check_space_for_spares();
   return Opened{.log = std::move(log), .recovery = std::move(recovery)};
 }
 

@@ -7,6 +7,7 @@ full_disk_test.py [--conclave BINARY] [unittest's arguments]
 """
 import base64
 import contextlib
+import os
 import random
 import re
 import subprocess
@@ -50,13 +51,11 @@ class FullDisk(BesideASickVoter):
         except OSError:
             return False
 
-    def write_until_told(self, full):
-        def told():
-            for _ in range(10):
-                self.write(full)
-            return any(each["name"] == full.name and each.get("condition", {}).get("disk_full")
-                       for each in self.status(code=None)["servers"])
-        wait_until(f"the disk of {full.name} is full", told, limit=120)
+    def write_until_log_is_full(self, sick, leader):
+        def is_log_full():
+            self.write(leader)
+            return "event=disk_full" in sick.log.read_text()
+        wait_until("its log has no space", is_log_full, limit=120, pause=0)
 
     def hands_over(self, leader):
         self.write(leader)
@@ -71,10 +70,9 @@ class FullDisk(BesideASickVoter):
         self.cluster.start()
         leader = self.cluster.leader()
         self.fill(leader)
-        self.write_until_told(leader)
-        self.assertIn(f"the disk of {leader.name} is full", self.findings()["disk_full"])
-        # A snapshot may have found no space before the log did, which goes on with the segments that it has.
+        self.write_until_log_is_full(leader, leader)
         wait_until("it has handed over", lambda: self.hands_over(leader), limit=60)
+        wait_until("the new leader reports it", lambda: f"the disk of {leader.name} is full" in self.findings().get("disk_full", ""))
         others = [server for server in self.servers if server is not leader]
         self.assertLess(self.time_to_write(others[0]), LIMIT)
         code, text = fetch(leader.endpoint, "/readyz")
@@ -101,11 +99,7 @@ class FullDisk(BesideASickVoter):
         leader = self.cluster.leader()
         sick = next(server for server in self.servers if server is not leader)
         self.fill(sick)
-
-        def is_log_full():
-            self.write(leader)
-            return "event=disk_full" in sick.log.read_text()
-        wait_until("its log has no space", is_log_full, limit=120, pause=0)
+        self.write_until_log_is_full(sick, leader)
         self.expect_the_others_to_be_needed(sick, f"the disk of {sick.name} is full")
         self.expect_it_can_be_taken_out(sick)
 
@@ -131,6 +125,17 @@ class FullDisk(BesideASickVoter):
         events = re.findall(r"event=(disk_full|disk_has_space|started)\b", sick.log.read_text())
         self.assertEqual(events, ["disk_full", "started"] * 2)
 
+    def test_a_server_starts_without_free_inodes(self):
+        self.cluster.start()
+        sick = self.servers[0]
+        wait_until("its spare segments are made", (sick.data / "wal/segment-00000004").exists)
+        sick.kill()
+        disk = os.statvfs(sick.data)
+        subprocess.run(["mount", "-o", f"remount,nr_inodes={disk.f_files - disk.f_ffree}", sick.data], check=True, timeout=30)
+        sick.start()
+        wait_until("it listens", sick.listening)
+        self.wait_log(sick, "event=disk_full")
+
     def test_all_disks_are_full(self):
         self.cluster.start()
         self.expect_only_releases_on_full(self.servers)
@@ -149,6 +154,8 @@ class FullDisk(BesideASickVoter):
         self.assertNotIn("The other servers continue", self.conclave("status", code=UNAVAILABLE))
         leader = self.cluster.leader()
         asked, replaced = (server for server in self.servers if server is not leader)
+        # If it gave up a spare for a snapshot, it was full before the others. It stores again once that snapshot is written.
+        wait_until("the voter that stays has stored everything", lambda: self.has_stored_all(asked), limit=60)
         self.conclave("member", "replace", replaced.name, f"n4={HOST}:{cluster.free_ports(1)[0]}", at=asked)
         for server in full:
             self.filler(server).unlink()
@@ -163,14 +170,14 @@ class FullDisk(BesideASickVoter):
             return max(int(path.name[-8:]) for path in sick.data.glob("wal/segment-????????"))
         wait_until("its spare segments are made", lambda: last_segment() == 4)
         self.fill(sick)
-        wait_until("its log has no space", lambda: self.write(leader) and "event=disk_full" in sick.log.read_text(), limit=120, pause=0)
+        self.write_until_log_is_full(sick, leader)
         time.sleep(2)  # idle time
         self.filler(sick).unlink()
         wait_until("it makes a segment", lambda: last_segment() > 4, limit=60)
         self.assertLess(last_segment(), 100, "each try has taken a number")
 
     def has_stored_all(self, server):
-        return any(each["name"] == server.name and not int(each.get("entries_behind", 0)) for each in self.status()["servers"])
+        return any(each["name"] == server.name and not int(each.get("entries_behind", 0)) for each in self.status(code=None)["servers"])
 
     def caught_up(self, server):
         for each in self.status()["servers"]:

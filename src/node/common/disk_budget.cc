@@ -82,6 +82,15 @@ bool DiskBudget::is_very_short() const {
   return shortfall(kTimelineMargins * margin_bytes()) > 0;
 }
 
+// A shortfall alone proves little, because a snapshot is compressed. But a restart forgets a failed snapshot, so the
+// shortfall counts until the one that is then due has been written.
+bool DiskBudget::lacks_snapshot_space() const {
+  if (space_.has_snapshot_failed) return true;
+  const bool awaits_first_snapshot =
+      raft_.snapshot().last.index == snapshot_at_start_ && snapshot_at_start_ < space_.log.end_of_segment;
+  return (awaits_first_snapshot || space_.free_bytes < space_.segment_bytes) && shortfall(0) > 0;
+}
+
 std::optional<uint64_t> DiskBudget::free_bytes() const {
   return is_measured_ ? std::optional(space_.free_bytes) : std::nullopt;
 }

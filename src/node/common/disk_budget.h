@@ -26,6 +26,8 @@ class DiskBudget {
   // This needs no deadline, because every replica has a turn at least every two seconds.
   void measure_if_due(Instant now);
   void on(Instant now, const SpaceMeasured& result);
+  // Returns whether the last snapshot did not fit, or the next one is unlikely to.
+  [[nodiscard]] bool lacks_snapshot_space() const;
   // If space is short, has the newest snapshot read back, in order to drop everything before it.
   void drop_fallback_if_due();
   void on(Instant now, const SnapshotVerified& result);

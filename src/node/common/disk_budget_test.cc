@@ -31,6 +31,20 @@ TEST_F(DiskBudgetTest, TheMissingSpaceCoversASnapshotThatIsBeingReceived) {
   EXPECT_EQ(budget().missing_bytes(), (20 + 8) * kSegment);
 }
 
+TEST_F(DiskBudgetTest, AShortfallCountsOnlyBelowASegmentOrWhileTheFirstSnapshotIsDue) {
+  space_.incoming_snapshot_bytes = 3 * kSegment;
+  const auto lacks_space_with = [this](uint64_t free_bytes) {
+    space_.free_bytes = free_bytes;
+    group_.replica(1).on_storage(group_.now, space_);
+    return budget().lacks_snapshot_space();
+  };
+  EXPECT_TRUE(lacks_space_with(kSegment - 1));
+  EXPECT_FALSE(lacks_space_with(kSegment));
+  space_.log.end_of_segment = LogIndex(1);
+  EXPECT_TRUE(lacks_space_with(kSegment));
+  EXPECT_FALSE(lacks_space_with(3 * kSegment));
+}
+
 TEST_F(DiskBudgetTest, TheTimelineStaysWhileASnapshotIsAboutToFreeTheLog) {
   space_.log.end_of_segment = LogIndex(1);
   measure_for(60);

@@ -108,6 +108,7 @@ struct FrameEncoder {
     write_frame_header(FrameKind::kLeaderEligibility, frame.group);
     writer.fixed<uint8_t>(frame.disk_full ? 1 : 0);
     writer.fixed<uint8_t>(frame.shutting_down ? 1 : 0);
+    if (frame.lacks_snapshot_space) writer.fixed<uint8_t>(1);
   }
   void operator()(const WallClockQuery& frame) const {
     write_frame_header(FrameKind::kWallClockQuery, frame.group);
@@ -322,6 +323,8 @@ Result<Frame> decode_frame(ByteView bytes) {
       LeaderEligibility eligibility{.group = group};
       eligibility.disk_full = read_flag(reader);
       eligibility.shutting_down = read_flag(reader);
+      eligibility.lacks_snapshot_space = !reader.finished();
+      if (eligibility.lacks_snapshot_space && !read_flag(reader)) reader.reject();
       frame = eligibility;
       break;
     }

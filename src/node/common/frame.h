@@ -209,6 +209,9 @@ struct LeaderEligibility {
   GroupId group;
   bool disk_full = false;
   bool shutting_down = false;
+  // The sender cannot free its log, which will soon be full. Builds below kSnapshotSpaceFeatureLevel refuse this flag.
+  bool lacks_snapshot_space = false;
+  [[nodiscard]] bool lacks_space() const { return disk_full || lacks_snapshot_space; }
   [[nodiscard]] bool is_willing_to_lead() const { return !disk_full && !shutting_down; }
 };
 

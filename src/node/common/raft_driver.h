@@ -40,6 +40,7 @@ class RaftDriver {
   // Returns whether this disk is full, or so many others that no majority has space. Other writes would then use up the
   // room that releases and deletions need.
   [[nodiscard]] bool takes_only_releases() const;
+  [[nodiscard]] bool lacks_snapshot_space() const { return lacks_snapshot_space_; }
   [[nodiscard]] bool has_lost_file() const { return has_lost_file_; }
   [[nodiscard]] Instant next_deadline() const;
 
@@ -52,6 +53,7 @@ class RaftDriver {
   void broadcast(env::Lane lane, const std::string& frame);
   void set_disk_full(bool full) { disk_full_ = full; }
   void set_peer_disk_full(NodeId peer, bool full);
+  void set_lacks_snapshot_space(bool lacks) { lacks_snapshot_space_ = lacks; }
   void set_has_lost_file(bool has_lost_file) { has_lost_file_ = has_lost_file; }
 
   // Returns the reason why the leader cannot accept `bytes` more in this lane, if any. Unapplied proposals may use
@@ -91,6 +93,7 @@ class RaftDriver {
   size_t unsynced_bytes_ = 0;
   Backlog backlog_;
   bool has_lost_file_ = false;
+  bool lacks_snapshot_space_ = false;
   std::vector<NodeId> full_peers_;
   bool disk_full_ = false;  // the disk has no space for another log segment
 

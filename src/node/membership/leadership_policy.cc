@@ -87,6 +87,19 @@ void LeadershipPolicy::on(Instant now, NodeId from, const LeaderEligibility& fra
   if (frame.is_willing_to_lead() && !eligibility_.is_willing_to_lead() && transfer_attempts_ == 0) transfer_at_ = now;
 }
 
+void LeadershipPolicy::set_lacks_snapshot_space(Instant now, bool lacks) {
+  if (lacks == eligibility_.lacks_snapshot_space) return;
+  driver_.set_lacks_snapshot_space(lacks);
+  LeaderEligibility eligibility = eligibility_;
+  eligibility.lacks_snapshot_space = lacks;
+  set_eligibility(now, eligibility);
+}
+
+void LeadershipPolicy::warn_leader_if_lacking_space() {
+  if (!eligibility_.lacks_space() || !raft_.leader().is_set() || driver_.is_leader()) return;
+  host_.send(raft_.leader(), env::Lane::kConsensus, announcement_of(eligibility_, driver_));
+}
+
 void LeadershipPolicy::on_link_up(NodeId peer) {
   host_.send(peer, env::Lane::kConsensus, announcement_of(eligibility_, driver_));
 }

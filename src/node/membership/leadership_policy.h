@@ -23,6 +23,11 @@ class LeadershipPolicy {
   void on(Instant now, const SpaceChanged& result);
   void on(Instant now, const LostFileChanged& result);
   void on(Instant now, NodeId from, const LeaderEligibility& frame);
+  // Such a server may lead and take writes, but no permit to stop relies on it.
+  void set_lacks_snapshot_space(Instant now, bool lacks);
+  // Call it before a write is acknowledged. The leader may have missed the last announcement, and would take the
+  // acknowledgement as proof of a healthy disk.
+  void warn_leader_if_lacking_space();
   void on_link_up(NodeId peer);
   void on_link_broken(Instant now, NodeId peer);
   void on_role_changed(Instant now);

@@ -13,9 +13,8 @@ constexpr Duration kBriefLag = std::chrono::seconds(2);
 
 }  // namespace
 
-void MemberHealth::on_heard(NodeId member, bool has_full_disk) {
-  full_disks_.erase(member);
-  if (has_full_disk) full_disks_.insert(member);
+void MemberHealth::on_heard(NodeId member, const LeaderEligibility& frame) {
+  last_heard_[member] = frame;
   const auto found = timers_.find(member);
   if (found == timers_.end() || raft_.role() == raft::Role::kLeader) return;
   found->second.down = found->second.gone = {};
@@ -26,7 +25,7 @@ void MemberHealth::advance(Instant now, const UpkeepRecord& record) {
   const Duration step = raft_.leader().is_set() ? std::min(now - before, kTimerStepMax) : Duration::zero();
   const bool leads = raft_.role() == raft::Role::kLeader;
   std::erase_if(timers_, [this](const auto& entry) { return !raft_.membership().contains(entry.first); });
-  std::erase_if(full_disks_, [this](NodeId member) { return !raft_.membership().contains(member); });
+  std::erase_if(last_heard_, [this](const auto& entry) { return !raft_.membership().contains(entry.first); });
   for (const Member& member : raft_.membership().members()) {
     Timers& timers = timers_[member.id];
     const bool is_self = member.id == raft_.options().self;
@@ -100,6 +99,11 @@ bool MemberHealth::responds(Instant now, NodeId member) const {
 const raft::Peer* MemberHealth::peer(NodeId member) const {
   const auto found = std::ranges::find(raft_.peers(), member, &raft::Peer::id);
   return found == raft_.peers().end() ? nullptr : &*found;
+}
+
+LeaderEligibility MemberHealth::last_heard(NodeId member) const {
+  const auto found = last_heard_.find(member);
+  return found == last_heard_.end() ? LeaderEligibility() : found->second;
 }
 
 MemberHealth::Timers MemberHealth::timers_of(NodeId member) const {

@@ -6,8 +6,8 @@
 #include <cstdint>
 #include <map>
 #include <optional>
-#include <set>
 
+#include "node/common/frame.h"
 #include "node/membership/upkeep_record.h"
 #include "raft/raft.h"
 
@@ -26,14 +26,15 @@ class MemberHealth {
 
   void on_role_changed(Instant now) { role_since_ = now; }
   // Called for a frame that every member sends periodically. It is all that a follower knows of the others.
-  void on_heard(NodeId member, bool has_full_disk);
+  void on_heard(NodeId member, const LeaderEligibility& frame);
   void advance(Instant now, const UpkeepRecord& record);
 
   // Returns how long the member has not kept up with the leader's log.
   [[nodiscard]] Duration down_for(NodeId member) const { return timers_of(member).down; }
   // Returns how long a voter has been silent since it was replaced.
   [[nodiscard]] Duration gone_for(NodeId member) const { return timers_of(member).gone; }
-  [[nodiscard]] bool has_full_disk(NodeId member) const { return full_disks_.contains(member); }
+  [[nodiscard]] bool has_full_disk(NodeId member) const { return last_heard(member).disk_full; }
+  [[nodiscard]] bool lacks_snapshot_space(NodeId member) const { return last_heard(member).lacks_snapshot_space; }
   [[nodiscard]] Duration age_of(const StopPermit& permit) const;
   [[nodiscard]] bool is_overdue(const StopPermit& permit) const { return age_of(permit) > permit.duration; }
 
@@ -61,11 +62,12 @@ class MemberHealth {
   };
   [[nodiscard]] LogIndex stored_by(NodeId member) const;
   [[nodiscard]] bool is_current(Instant now, NodeId member) const;
+  [[nodiscard]] LeaderEligibility last_heard(NodeId member) const;
   [[nodiscard]] Timers timers_of(NodeId member) const;
 
   const raft::Raft& raft_;
   std::map<NodeId, Timers> timers_;
-  std::set<NodeId> full_disks_;
+  std::map<NodeId, LeaderEligibility> last_heard_;
   Instant advanced_at_ = kNever;
   Instant role_since_{};
 };

@@ -46,11 +46,14 @@ QuorumVerdict QuorumRule::judge_new_voters(Instant now, const Step& step, const 
 QuorumVerdict QuorumRule::judge_quorum(Instant now, const Step& step, const UpkeepRecord& record,
                                        const QuorumProbe& probe) const {
   // A full disk can stop storing at any moment. But if it never counted, two full disks could not be replaced.
-  const bool do_full_disks_count = is_repair(now, step, probe);
+  // The same holds for a disk that is about to be full. Each counts only if the step takes no better voter away.
+  const Fitness lost = best_voter_lost(now, step, probe);
   const auto obstacle_of = [&](NodeId voter) -> std::optional<ObstacleKind> {
     if (voter == step.stopping || record.permit_of(voter) != nullptr) return ObstacleKind::kHasPermit;
     const std::optional<ObstacleKind> trouble = trouble_of(now, voter, probe);
-    if (trouble == ObstacleKind::kDiskFull && do_full_disks_count && has_stored(voter, probe)) return std::nullopt;
+    if (trouble == ObstacleKind::kDiskFull && lost == Fitness::kTroubled && has_stored(voter, probe))
+      return std::nullopt;
+    if (!trouble && lost == Fitness::kHealthy && lacks_snapshot_space(voter)) return ObstacleKind::kDiskFull;
     return trouble;
   };
   const auto counts = [&](NodeId voter, Incarnation) { return !obstacle_of(voter); };
@@ -74,14 +77,22 @@ QuorumVerdict QuorumRule::judge_quorum(Instant now, const Step& step, const Upke
   return verdict;
 }
 
-// Returns whether the step is a change of members that takes no healthy voter away.
-bool QuorumRule::is_repair(Instant now, const Step& step, const QuorumProbe& probe) const {
-  return !step.stopping.is_set() && std::ranges::all_of(raft_.membership().members(), [&](const Member& member) {
-    if (member.role != MemberRole::kVoter || votes_in(step.target, member.id)) return true;
+// A stop repairs nothing, so it is judged like the loss of a healthy voter.
+QuorumRule::Fitness QuorumRule::best_voter_lost(Instant now, const Step& step, const QuorumProbe& probe) const {
+  if (step.stopping.is_set()) return Fitness::kHealthy;
+  Fitness best = Fitness::kTroubled;
+  for (const Member& member : raft_.membership().members()) {
+    if (member.role != MemberRole::kVoter || votes_in(step.target, member.id)) continue;
     const std::optional<ObstacleKind> trouble = trouble_of(now, member.id, probe);
-    if (trouble == ObstacleKind::kShuttingDown) return false;
-    return trouble && (!may_end_soon(*trouble) || is_overdue(now, probe));
-  });
+    if (trouble && trouble != ObstacleKind::kShuttingDown && (!may_end_soon(*trouble) || is_overdue(now, probe)))
+      continue;
+    best = std::max(best, lacks_snapshot_space(member.id) ? Fitness::kAboutToBeFull : Fitness::kHealthy);
+  }
+  return best;
+}
+
+bool QuorumRule::lacks_snapshot_space(NodeId member) const {
+  return member == options_.raft.self ? driver_.lacks_snapshot_space() : health_.lacks_snapshot_space(member);
 }
 
 bool QuorumRule::has_stored(NodeId member, const QuorumProbe& probe) const {

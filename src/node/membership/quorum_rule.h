@@ -49,11 +49,14 @@ class QuorumRule {
   [[nodiscard]] std::optional<ObstacleKind> trouble_of(Instant now, NodeId member, const QuorumProbe& probe) const;
 
  private:
+  enum class Fitness : uint8_t { kTroubled, kAboutToBeFull, kHealthy };
+
   [[nodiscard]] bool is_written(const QuorumProbe& probe) const { return probe.term == raft_.term(); }
   [[nodiscard]] QuorumVerdict judge_new_voters(Instant now, const Step& step, const QuorumProbe& probe) const;
   [[nodiscard]] QuorumVerdict judge_quorum(Instant now, const Step& step, const UpkeepRecord& record,
                                            const QuorumProbe& probe) const;
-  [[nodiscard]] bool is_repair(Instant now, const Step& step, const QuorumProbe& probe) const;
+  [[nodiscard]] Fitness best_voter_lost(Instant now, const Step& step, const QuorumProbe& probe) const;
+  [[nodiscard]] bool lacks_snapshot_space(NodeId member) const;
 
   const ReplicaOptions& options_;
   RaftDriver& driver_;

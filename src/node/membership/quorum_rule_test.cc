@@ -7,6 +7,7 @@
 
 #include <gtest/gtest.h>
 
+#include "base/feature_levels.h"
 #include "node/testing/group.h"
 
 namespace conclave::node {
@@ -240,6 +241,77 @@ TEST(QuorumRule, ALearnerWhoseDiskHangsIsNotPromoted) {
   const RequestId request = group.change_members(1, MemberChangeKind::kPromote, 2);
   group.advance(5s);
   EXPECT_EQ(group.kind(request), "not caught up");
+}
+
+TEST(QuorumRule, AFullVoterDoesNotCountIfItsAnnouncementWasLost) {
+  testing::Group group(3);
+  const uint64_t leader = group.elect();
+  const uint64_t full = (leader % 3) + 1;
+  group.advance(2s);
+  group.should_drop = [full](uint64_t from, uint64_t, const std::string&) { return from == full; };
+  group.replica(full).on_storage(group.now, SpaceChanged{.full = true});
+  group.settle();
+  group.should_drop = {};
+  const RequestId request = group.change_members(leader, MemberChangeKind::kPermitStop, (full % 3) + 1);
+  group.advance(5s);
+  EXPECT_EQ(group.answers.at(request).obstacles, (std::vector<Obstacle>{{NodeId(full), ObstacleKind::kDiskFull}}));
+}
+
+// Each letter is a voter's disk: Healthy, its Snapshot has failed, it has Zero bytes free, or its Log is full.
+// The step takes the last voter.
+bool is_granted_beside_disks(MemberChangeKind kind, std::string_view disks, uint64_t first) {
+  testing::Group group(3);
+  for (uint64_t id = 1; id <= 3; ++id) {
+    group.member(id).feature_level_max = kSnapshotSpaceFeatureLevel;
+    group.crash(id);
+    group.restart(id);
+  }
+  group.elect();
+  group.advance(5s);
+  uint64_t id = 0;
+  for (const char disk : disks) {
+    id = id == 0 ? first : (id % 3) + 1;
+    SpaceMeasured space;
+    space.segment_bytes = uint64_t{64} << 20;
+    space.free_bytes = disk == 'Z' ? 0 : uint64_t{1} << 30;
+    space.has_snapshot_failed = disk == 'S';
+    group.replica(id).on_storage(group.now, space);
+    group.replica(id).on_storage(group.now, SpaceChanged{.full = disk == 'L'});
+  }
+  group.advance(3s);
+  const RequestId request = group.change_members(first, kind, id);
+  group.advance(8s);
+  EXPECT_NE(group.kind(request), "unknown");
+  return group.kind(request) == "done";
+}
+
+TEST(QuorumRule, AVoterWithoutSpaceCountsOnlyIfNoBetterOneIsTaken) {
+  for (uint64_t first = 1; first <= 3; ++first) {
+    SCOPED_TRACE(first);
+    for (const char* disks : {"HHH", "HHS"})
+      EXPECT_TRUE(is_granted_beside_disks(MemberChangeKind::kPermitStop, disks, first)) << disks;
+    for (const char* disks : {"HSH", "HZH", "HSS"})
+      EXPECT_FALSE(is_granted_beside_disks(MemberChangeKind::kPermitStop, disks, first)) << disks;
+    for (const char* disks : {"HHS", "HSS", "HSL", "SSS"})
+      EXPECT_TRUE(is_granted_beside_disks(MemberChangeKind::kRemove, disks, first)) << disks;
+    for (const char* disks : {"HSH", "HZH", "HLS"})
+      EXPECT_FALSE(is_granted_beside_disks(MemberChangeKind::kRemove, disks, first)) << disks;
+  }
+}
+
+TEST(QuorumRule, AnAddedServerBecomesAVoterOnlyWhenItHasSpace) {
+  testing::Group group(1);
+  group.elect();
+  group.add_empty_server(2);
+  group.replica(2).on_storage(group.now, SpaceChanged{.full = true});
+  (void)group.change_members(1, MemberChangeKind::kAddPromotable, 2);
+  const auto role_a_little_later = [&group] {
+    group.advance(5s);
+    return group.replica(1).raft().membership().find(NodeId(2))->role;
+  };
+  EXPECT_EQ(role_a_little_later(), MemberRole::kPromotable);
+  group.replica(2).on_storage(group.now, SpaceChanged{.full = false});
+  EXPECT_EQ(role_a_little_later(), MemberRole::kVoter);
 }
 
 TEST(QuorumRule, OneOfTwoFullDisksCanBeReplaced) {

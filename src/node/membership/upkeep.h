@@ -36,7 +36,7 @@ class Upkeep {
   [[nodiscard]] std::optional<Duration> time_until_swap(NodeId voter) const;
 
   void on_role_changed(Instant now);
-  void on_heard(NodeId member, bool has_full_disk) { health_.on_heard(member, has_full_disk); }
+  void on_heard(NodeId member, const LeaderEligibility& frame) { health_.on_heard(member, frame); }
   // It needs no deadline, because heartbeats cause enough turns.
   void run_if_due(Instant now);
 

@@ -58,6 +58,7 @@ Status Housekeeping::handle_snapshot_out_of_space(GroupId group, std::vector<Sto
   note_snapshot_out_of_space();
   const uint64_t needed = snapshots_in_progress_.at(group).bytes_max;
   RETURN_IF_ERROR(give_up_snapshot(group, results));
+  results.emplace_back(measure(group));  // no permit may rely on this server from now on
   if (const uint64_t free = disk_.free_bytes().value_or(0); needed > free)
     outgoing_jobs_.emplace_back(GiveUpSparesJob{.bytes = needed - free});
   return {};

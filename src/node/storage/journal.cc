@@ -102,7 +102,12 @@ void Journal::request_spare_segment() {
 }
 
 void Journal::request_spare_if_needed() {
-  if (has_lost_file() || (has_given_up_spares_ && !log_->full())) return;
+  if (has_lost_file()) return;
+  if (has_given_up_spares_ && !log_->full()) {
+    // Anybody may take their space. If that showed only at the end of the segment, no room would be left for releases.
+    log_->check_space_for_spares();
+    return;
+  }
   const std::optional<uint32_t> slot = log_->request_spare_segment();
   if (!slot) return;
   outgoing_jobs_.emplace_back(CreateSegmentJob{.slot = *slot});

@@ -558,6 +558,24 @@ TEST(Storage, SparesMakeRoomForASnapshotButTheReserveStays) {
   EXPECT_EQ(spares_after_asking_for(100), 3U) << "it has not helped";
 }
 
+TEST(Storage, ALogIsFullOnceTheSpaceOfAGivenUpSpareIsTaken) {
+  Server server(1);
+  server.bootstrap();
+  const auto is_full = [&server] {
+    std::vector<StorageResult> results;
+    while (server.storage->run_idle_work(true, results).value()) {
+    }
+    return server.storage->space_gauge().full();
+  };
+  ASSERT_FALSE(is_full());
+  server.finish(GiveUpSparesJob{.bytes = 100});
+  EXPECT_FALSE(is_full());
+  server.disk->full = true;
+  EXPECT_TRUE(is_full());
+  server.disk->full = false;
+  EXPECT_FALSE(is_full());
+}
+
 TEST(Storage, AFullDiskIsReportedAndUrgentWritesUseTheReserve) {
   Server server(1);
   server.bootstrap();
@@ -617,8 +635,8 @@ TEST(Storage, AFullLogThatIsNeverIdleLooksForSpaceEveryTenSeconds) {
   const StorageOptions options{.owner = {.cluster = kCluster, .node = NodeId(1)},
                                .segment_bytes = wal::kSegmentBytesMin};
   const auto storage = Storage::open(disk, clock, options).value().storage;
-  const auto is_full_after = [&](int seconds) {
-    clock.instant += std::chrono::seconds(seconds);
+  const auto is_full_after = [&](Duration time) {
+    clock.instant += time;
     storage->journal().request_spare_segment();
     std::vector<StorageResult> results;
     while (storage->work(results) && storage->has_work()) {
@@ -626,10 +644,10 @@ TEST(Storage, AFullLogThatIsNeverIdleLooksForSpaceEveryTenSeconds) {
     return storage->space().full;
   };
   disk.full = true;
-  ASSERT_TRUE(is_full_after(0));
+  ASSERT_TRUE(is_full_after(std::chrono::seconds(0)));
   disk.full = false;
-  EXPECT_TRUE(is_full_after(9));
-  EXPECT_FALSE(is_full_after(1));
+  EXPECT_TRUE(is_full_after(std::chrono::seconds(9)));
+  EXPECT_FALSE(is_full_after(std::chrono::seconds(1)));
 }
 
 }  // namespace
