@@ -1,10 +1,12 @@
 // Prints the committed entries that the log of a data directory still has. The server may be running.
+// With --all, it also prints those that the log does not show as committed.
 //
 // Each line has the index, the term, the command's kind, the lease of its header, and its body in hexadecimal. The kind
 // is zero if the entry is not a command, or if the format says that it has no effect.
 #include <cstdio>
 #include <span>
 #include <string>
+#include <string_view>
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -48,7 +50,7 @@ Status replay_segment(env::Disk& disk, const wal::Manifest& manifest, const wal:
 }
 
 // Unlike wal::read_log(), this does not finish the replay, which would drop the entries that a snapshot has released.
-Status print_committed(const std::string& directory) {
+Status print_log(const std::string& directory, bool prints_all) {
   ASSIGN_OR_RETURN(const auto disk, env::PosixDisk::open_directory(directory));
   ASSIGN_OR_RETURN(const wal::ManifestReadResult found, wal::read_manifests(*disk));
   if (!found.valid) return fail(ErrorCode::kNotFound, "there is no log");
@@ -57,7 +59,7 @@ Status print_committed(const std::string& directory) {
     RETURN_IF_ERROR(replay_segment(*disk, found.manifest, segment, replay));
   for (const auto& [id, group] : replay.groups()) {
     for (const Entry& entry : group.entries) {
-      if (entry.index <= group.state.commit) RETURN_IF_ERROR(print_entry(entry));
+      if (prints_all || entry.index <= group.state.commit) RETURN_IF_ERROR(print_entry(entry));
     }
   }
   return {};
@@ -67,11 +69,12 @@ Status print_committed(const std::string& directory) {
 }  // namespace conclave
 
 int main(int count, char** arguments) {
-  if (count != 2) {
-    fmt::print(stderr, "usage: committed_commands DATA\n");
+  const bool prints_all = count == 3 && std::string_view(arguments[2]) == "--all";
+  if (count != 2 && !prints_all) {
+    fmt::print(stderr, "usage: committed_commands DATA [--all]\n");
     return 2;
   }
-  const conclave::Status printed = conclave::print_committed(arguments[1]);
+  const conclave::Status printed = conclave::print_log(arguments[1], prints_all);
   if (!printed) fmt::print(stderr, "{}: {}\n", arguments[1], printed.error().message);
   return printed ? 0 : 1;
 }

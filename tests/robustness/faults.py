@@ -37,6 +37,7 @@ class FaultyCluster(Cluster):
     def __init__(self, binary: pathlib.Path) -> None:
         super().__init__("conclave", 3, binary)
         self.committed: dict[int, str] = {}
+        self._at_crash: dict[int, str] = {}  # the entries that the logs had when all servers were killed
         self._reader = binary.with_name("committed_commands")
         self._names_used = len(self.servers)
         self._cut_links: set[tuple[int, int]] = set()
@@ -45,7 +46,8 @@ class FaultyCluster(Cluster):
         self._proxies = [peer_proxy(server, pieces=self._unless_cut) for server in self.servers]
 
     def command(self, server: Server) -> list[str]:
-        return [*super().command(server), "--snapshot-log-mib", "1", "--watch-progress-notify-interval", "100ms"]
+        # A run fits into one such segment. A second one would let snapshots free the first before it has been read.
+        return [*super().command(server), "--log-segment-mib", "64", "--snapshot-log-mib", "1", "--watch-progress-notify-interval", "100ms"]
 
     def close(self) -> None:
         self._cut(set())
@@ -70,9 +72,10 @@ class FaultyCluster(Cluster):
         """Returns every entry that has been committed so far."""
         last = max(int(wait_until("a status", lambda each=each: status(each), LIMIT)["raftIndex"]) for each in self.servers)
         wait_until(f"the logs have committed entry {last}", lambda: self.read_logs() or last in self.committed, LIMIT, pause=0.2)
-        missing = [index for index in range(1, last) if index not in self.committed]
+        entries = self._at_crash | self.committed
+        missing = [index for index in range(1, last) if index not in entries]
         assert not missing, f"no log has the entries {missing[:10]}"
-        return [self.committed[index] for index in range(1, last + 1)]
+        return [entries[index] for index in range(1, last + 1)]
 
     def wait_progress(self, servers: list[Server]) -> None:
         goal = wait_until("a revision is known", lambda: max(map(revision, servers)), LIMIT) + REVISIONS_PER_PHASE
@@ -95,6 +98,13 @@ class FaultyCluster(Cluster):
             server.process.kill()
         for server in self.servers:
             server.process.wait(LIMIT)
+        # A start begins a new segment, and the old one can be freed before any log shows its last entries as committed.
+        # If the next leader replaces one of them, the new segment has the replacement.
+        lines = [line for server in self.servers
+                 for line in subprocess.check_output([self._reader, server.data, "--all"], text=True, timeout=LIMIT).splitlines()]
+        by_term = sorted(lines, key=lambda line: int(line.split(" ")[1]))
+        self._at_crash |= {int(line.partition(" ")[0]): line for line in by_term}
+        for server in self.servers:
             server.start()
 
     def lose_disk(self, victim: Server) -> None:
