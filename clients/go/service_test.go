@@ -193,6 +193,23 @@ func TestAServiceLogsAttemptsDeathsAndShortTerms(t *testing.T) {
 	equal(t, []int{logged("attempt=1"), logged("a task is dead")}, []int{1, 1})
 }
 
+func TestATaskThatWasDeletedBeforeItFailedIsNotLoggedAsDead(t *testing.T) {
+	client, service, name := connect(t), newService(t), nameOf(t)
+	logged := logOf(t, service)
+	service.DeclareQueue(name, conclave.QueueSettings{Attempts: conclave.Ptr(2), Backoff: conclave.Ptr(time.Millisecond)})
+	service.Work(name, func(_ context.Context, task *conclave.Task) error {
+		if task.Key == name+"/gone" {
+			must(client.Delete(ctx, task.Key))
+		}
+		return errors.New("bad")
+	}, conclave.WorkOptions{})
+	must(client.Enqueue(ctx, name, conclave.NewTask{Name: "gone"}))
+	must(client.Enqueue(ctx, name, conclave.NewTask{Name: "kept"}))
+	equal(t, service.Start(), nil)
+	eventually(t, "the second task is dead", func() bool { return logged("attempt=2") == 2 })
+	equal(t, []int{logged("attempt=1"), logged("a task is dead")}, []int{2, 1})
+}
+
 func TestAWorkerWithoutSettingsNeedsOnlyItsOwnSession(t *testing.T) {
 	own := conclavetest.Start(t)
 	service := conclave.Service{Config: own.Config()}

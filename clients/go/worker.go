@@ -242,7 +242,7 @@ func (w *worker) send(j *job, kind string, body any) {
 		switch ended.Outcome {
 		case core.Done:
 			s.assignments.OnReturned(j.Assignment, int64(ended.Answer.Revision))
-			if kind == "failed" && !ended.Answer.Again {
+			if kind == "failed" && !ended.Answer.Again && !ended.Answer.Gone {
 				w.retries.logger.Error("Conclave: a task is dead", "key", j.key(), "attempt", j.attempt())
 			}
 		case core.Rejected:

@@ -57,6 +57,19 @@ test("a dead task has its error, its cause and the stack, whatever was thrown", 
   assert.match(error.stackTrace, /workers\.test\.mjs[^]*Caused by: Error: the root/);
 });
 
+test("a task that was deleted before it failed is not logged as dead", async t => {
+  const client = shared.connect(t);
+  const queue = await queueOf(client, "deleting", { attempts: 2, backoffMs: 1 });
+  for (const name of ["gone", "kept"]) await queue.enqueue("", { name });
+  queue.work(async task => {
+    if (task.name === "gone") await client.delete(task.key);
+    throw new Error("on purpose");
+  });
+  await until("the second task is dead", () => client.log.join().includes('"deleting/kept" is dead'));
+  assert.match(client.log.join(), /"deleting\/gone" has failed/);
+  assert.doesNotMatch(client.log.join(), /"deleting\/gone" is dead/);
+});
+
 test("postponing costs no attempt, and a result that cannot be encoded repeats nothing", async t => {
   const [client, attempts] = [shared.connect(t), []];
   const queue = await queueOf(client, "postponed");

@@ -174,6 +174,22 @@ def test_it_logs_attempts_deaths_and_short_terms(client, caplog):
     assert "'q/t' has failed in attempt 1" in caplog.text and caplog.text.count("is dead") == 1
 
 
+def test_a_task_that_was_deleted_before_it_failed_is_not_logged_as_dead(client, caplog):
+    service = conclave.Service()
+
+    @service.work("q", attempts=2, backoff=0.01)
+    def fail(task):
+        if task.key == "q/gone":
+            client.delete(task.key)
+        raise ValueError("on purpose")
+
+    for name in ("gone", "kept"):
+        client.enqueue("q", "", name=name)
+    with service:
+        eventually(lambda: "'q/kept' is dead" in caplog.text)
+    assert "'q/gone' has failed" in caplog.text and "'q/gone' is dead" not in caplog.text
+
+
 def test_a_blocked_event_loop_leaves_its_tasks_to_others_until_it_runs_again(client):
     service, own, others = conclave.aio.Service(ttl=3), [], []
 

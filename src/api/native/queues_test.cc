@@ -185,6 +185,26 @@ TEST_F(QueuesTest, OperatorsSeeWhatFailedAndHaveItTriedAgain) {
   EXPECT_EQ(call_method<v1::TaskList>("Tasks", v1::ListTasks()).tasks_size(), 2);
 }
 
+TEST_F(QueuesTest, TheAnswerToAFailureTellsADeadTaskFromOneThatIsGone) {
+  cluster_.put("emails/a", "");
+  v1::TaskEnded ended;
+  do {
+    ended = failed(take(calls_)->answer<v1::TasksTaken>().tasks(0), 0)->answer<v1::TaskEnded>();
+    EXPECT_FALSE(ended.gone());
+    cluster_.settle();
+  } while (ended.again());
+  ASSERT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).dead(), 1);
+  // The first name has a dead letter from its earlier task, and the second has none.
+  for (const char* key : {"emails/a", "emails/b"}) {
+    cluster_.put(key, "");
+    const auto taken = take(calls_)->answer<v1::TasksTaken>();
+    cluster_.remove(key);
+    ended = failed(taken.tasks(0))->answer<v1::TaskEnded>();
+    EXPECT_TRUE(ended.gone()) << key;
+    EXPECT_FALSE(ended.again()) << key;
+  }
+}
+
 TEST_F(QueuesTest, AQueueIsForgottenOnceNobodyUsesIt) {
   v1::DeleteQueue request;
   request.set_name("emails");

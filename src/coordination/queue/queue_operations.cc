@@ -345,9 +345,16 @@ void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::Key
 Outcome EndTaskOperation::on_applied(const OperationContext& context, bool) {
   const TaskReference claimed = task_reference_of(context.request);
   items_.forget(context.session, ownership_key(claimed.queue, claimed.task));
+  const keyspace::View& view = backend_.view();
   v1::SessionResponse out;
-  out.mutable_task_ended()->set_revision(backend_.view().revision().value());
-  out.mutable_task_ended()->set_again(find_item(backend_.view(), claimed.queue, claimed.task).has_value());
+  v1::TaskEnded& ended = *out.mutable_task_ended();
+  ended.set_revision(view.revision().value());
+  ended.set_again(find_item(view, claimed.queue, claimed.task).has_value());
+  if (context.request.has_failed() && !ended.again()) {
+    // A dead letter from before the assignment is that of an earlier task with the same name.
+    const std::optional<keyspace::KeyValue> dead = find_item(view, dead_letter_queue_name(claimed.queue), claimed.task);
+    ended.set_gone(!dead || dead->mod.value() < claimed.token);
+  }
   return out;
 }
 

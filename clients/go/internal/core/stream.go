@@ -46,7 +46,7 @@ func (o *Operations) onStreamedAnswer(op *Operation, response *wire.SessionRespo
 	case response.GivenBack != nil:
 		answer.Revision = response.GivenBack.Revision
 	case response.TaskEnded != nil:
-		answer.Revision, answer.Again = response.TaskEnded.Revision, response.TaskEnded.Again
+		answer.Revision, answer.Again, answer.Gone = response.TaskEnded.Revision, response.TaskEnded.Again, response.TaskEnded.Gone
 	case response.Enqueued != nil:
 		answer.Results = response.Enqueued.Results
 	}

@@ -841,6 +841,7 @@ func (m *Consuming) read(r reader) {
 type TaskEnded struct {
 	Revision Int  `json:"revision,omitempty"`
 	Again    bool `json:"again,omitempty"`
+	Gone     bool `json:"gone,omitempty"`
 }
 
 func (m *TaskEnded) read(r reader) {
@@ -850,6 +851,8 @@ func (m *TaskEnded) read(r reader) {
 			m.Revision = Int(r.number())
 		case 2:
 			m.Again = r.bool()
+		case 3:
+			m.Gone = r.bool()
 		}
 	}
 }

@@ -41,6 +41,7 @@ type Answer struct {
 	Revision Int          `json:"revision"`
 	Held     bool         `json:"held"`
 	Again    bool         `json:"again"`
+	Gone     bool         `json:"gone"`
 	Results  []string     `json:"results"`
 	Kept     *struct{}    `json:"kept"`
 	Place    Place        `json:"place"`

@@ -557,10 +557,12 @@ export const ConsumingTable = table<Consuming>([
 export interface TaskEnded {
   revision?: number;
   again?: boolean;
+  gone?: boolean;
 }
 export const TaskEndedTable = table<TaskEnded>([
   { number: 1, name: "revision", type: "int64", isList: false },
   { number: 2, name: "again", type: "bool", isList: false },
+  { number: 3, name: "gone", type: "bool", isList: false },
 ]);
 
 export interface Enqueued {

@@ -119,7 +119,10 @@ class QueueWorker extends Worker {
     return {
       kind: "failed",
       body,
-      onDone: ({ response }) => response?.task_ended?.again || log("error", `the task ${quoted(key)} is dead`),
+      onDone: ({ response }) => {
+        const ended = response?.task_ended;
+        if (!ended?.again && !ended?.gone) log("error", `the task ${quoted(key)} is dead`);
+      },
     };
   }
 

@@ -200,7 +200,7 @@ class Worker(abc.ABC):
             # After any other outcome the event stream reports a loss, or the session has ended.
             if (ended := result.result()).outcome == "done":
                 assignments.on_returned(job.id, int_field(ended.answer, "revision"))
-                if ended.operation.kind == "failed" and not ended.answer.get("again"):
+                if ended.operation.kind == "failed" and not ended.answer.get("again") and not ended.answer.get("gone"):
                     log.error("Conclave: the task %r is dead after attempt %d", job.key, job.attempt)
 
         try:

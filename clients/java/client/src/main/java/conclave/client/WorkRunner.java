@@ -525,7 +525,7 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
       }
       forget(unit);
       giveUp.cancel();
-      if (ended.isDone() && report.kind().equals("failed") && !ended.answer().flag("again")) {
+      if (ended.isDone() && report.kind().equals("failed") && !ended.answer().flag("again") && !ended.answer().flag("gone")) {
         LOG.log(ERROR, "Conclave: the task '" + unit.id.key() + "' is dead after attempt " + unit.attempt());
       }
     });

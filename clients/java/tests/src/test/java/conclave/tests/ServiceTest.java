@@ -121,6 +121,26 @@ class ServiceTest {
   }
 
   @Test
+  void aTaskThatWasDeletedBeforeItFailedIsNotLoggedAsDead(ConclaveClient client) throws Exception {
+    Logger log = Logger.getLogger("conclave");
+    log.setFilter(line -> seen.add(line.getMessage()));
+    try {
+      List.of("deleting/gone", "deleting/kept").forEach(key -> client.put(key, ""));
+      service.declareQueue("deleting", QueueSettings.none().attempts(2).backoff(Duration.ofMillis(1))).work("deleting", task -> {
+        if (task.key().equals("deleting/gone")) {
+          client.delete(task.key());
+        }
+        throw new IllegalStateException("on purpose");
+      }).start();
+      eventually(() -> seen.toString().contains("'deleting/kept' is dead"));
+      assertEquals(List.of(true, false), List.of(seen.toString().contains("'deleting/gone' has failed"),
+          seen.toString().contains("'deleting/gone' is dead")));
+    } finally {
+      log.setFilter(null);
+    }
+  }
+
+  @Test
   void itLogsAttemptsDeathsAndShortTerms(ConclaveClient client) throws Exception {
     Logger log = Logger.getLogger("conclave");
     log.setFilter(line -> seen.add(line.getMessage()));

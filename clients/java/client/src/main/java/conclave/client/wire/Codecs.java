@@ -234,7 +234,8 @@ public final class Codecs {
       new Field(1, "revision", Label.PLAIN, FieldType.INT64));
   private static final Codec TASK_ENDED = new Codec(
       new Field(1, "revision", Label.PLAIN, FieldType.INT64),
-      new Field(2, "again", Label.PLAIN, FieldType.BOOL));
+      new Field(2, "again", Label.PLAIN, FieldType.BOOL),
+      new Field(3, "gone", Label.PLAIN, FieldType.BOOL));
   private static final Codec ENQUEUED = new Codec(
       new Field(1, "revision", Label.PLAIN, FieldType.INT64),
       new Field(2, "results", Label.REPEATED, List.of("ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE")));
