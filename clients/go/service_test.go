@@ -193,21 +193,26 @@ func TestAServiceLogsAttemptsDeathsAndShortTerms(t *testing.T) {
 	equal(t, []int{logged("attempt=1"), logged("a task is dead")}, []int{1, 1})
 }
 
-func TestATaskThatWasDeletedBeforeItFailedIsNotLoggedAsDead(t *testing.T) {
+func TestATaskThatIsDeletedAsItFailsIsNotLoggedAsDead(t *testing.T) {
 	client, service, name := connect(t), newService(t), nameOf(t)
 	logged := logOf(t, service)
-	service.DeclareQueue(name, conclave.QueueSettings{Attempts: conclave.Ptr(2), Backoff: conclave.Ptr(time.Millisecond)})
+	service.DeclareQueue(name, conclave.QueueSettings{Backoff: conclave.Ptr(time.Hour)})
+	// The failure must arrive after the deletion, but before the leader has taken the task away. Some of these tasks hit that moment.
+	deleted := make(chan bool, 100)
 	service.Work(name, func(_ context.Context, task *conclave.Task) error {
-		if task.Key == name+"/gone" {
-			must(client.Delete(ctx, task.Key))
-		}
+		go func() { deleted <- must(client.Delete(ctx, task.Key)) }()
+		time.Sleep(time.Duration(task.Token()%10) * 100 * time.Microsecond)
 		return errors.New("bad")
-	}, conclave.WorkOptions{})
-	must(client.Enqueue(ctx, name, conclave.NewTask{Name: "gone"}))
-	must(client.Enqueue(ctx, name, conclave.NewTask{Name: "kept"}))
+	}, conclave.WorkOptions{AtOnce: 8})
+	for range cap(deleted) {
+		must(client.Enqueue(ctx, name, conclave.NewTask{}))
+	}
 	equal(t, service.Start(), nil)
-	eventually(t, "the second task is dead", func() bool { return logged("attempt=2") == 2 })
-	equal(t, []int{logged("attempt=1"), logged("a task is dead")}, []int{2, 1})
+	for range cap(deleted) {
+		equal(t, <-deleted, true)
+	}
+	equal(t, service.Stop(), nil)
+	equal(t, []any{logged("attempt=1") > 0, logged("a task is dead")}, []any{true, 0})
 }
 
 func TestAWorkerWithoutSettingsNeedsOnlyItsOwnSession(t *testing.T) {

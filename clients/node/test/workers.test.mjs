@@ -57,17 +57,19 @@ test("a dead task has its error, its cause and the stack, whatever was thrown", 
   assert.match(error.stackTrace, /workers\.test\.mjs[^]*Caused by: Error: the root/);
 });
 
-test("a task that was deleted before it failed is not logged as dead", async t => {
-  const client = shared.connect(t);
-  const queue = await queueOf(client, "deleting", { attempts: 2, backoffMs: 1 });
-  for (const name of ["gone", "kept"]) await queue.enqueue("", { name });
-  queue.work(async task => {
-    if (task.name === "gone") await client.delete(task.key);
+test("a task that is deleted as it fails is not logged as dead", async t => {
+  const [client, deletions] = [shared.connect(t), []];
+  const queue = await queueOf(client, "deleting", { backoffMs: 3_600_000 });
+  for (let i = 0; i < 100; i++) await queue.enqueue();
+  // The failure must arrive after the deletion, but before the leader has taken the task away. Some of these tasks hit that moment.
+  const worker = queue.work(task => {
+    deletions.push(client.delete(task.key));
     throw new Error("on purpose");
   });
-  await until("the second task is dead", () => client.log.join().includes('"deleting/kept" is dead'));
-  assert.match(client.log.join(), /"deleting\/gone" has failed/);
-  assert.doesNotMatch(client.log.join(), /"deleting\/gone" is dead/);
+  await until("all have run", () => deletions.length >= 100);
+  await Promise.all([...deletions, worker.stop()]);
+  assert.match(client.log.join(), /has failed/);
+  assert.doesNotMatch(client.log.join(), /is dead/);
 });
 
 test("postponing costs no attempt, and a result that cannot be encoded repeats nothing", async t => {

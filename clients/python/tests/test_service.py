@@ -1,5 +1,6 @@
 """The service's stops and failures. tests/service takes whole processes through a deploy."""
 import asyncio
+import concurrent.futures
 import contextlib
 import os
 import queue
@@ -174,20 +175,21 @@ def test_it_logs_attempts_deaths_and_short_terms(client, caplog):
     assert "'q/t' has failed in attempt 1" in caplog.text and caplog.text.count("is dead") == 1
 
 
-def test_a_task_that_was_deleted_before_it_failed_is_not_logged_as_dead(client, caplog):
-    service = conclave.Service()
+def test_a_task_that_is_deleted_as_it_fails_is_not_logged_as_dead(client, caplog):
+    service, deletions = conclave.Service(), []
 
-    @service.work("q", attempts=2, backoff=0.01)
+    # The failure must arrive after the deletion, but before the leader has taken the task away. Some of these tasks hit that moment.
+    @service.work("q", backoff=3600, at_once=8)
     def fail(task):
-        if task.key == "q/gone":
-            client.delete(task.key)
+        deletions.append(threads.submit(client.delete, task.key))
+        time.sleep(0.0001 * (len(deletions) % 10))
         raise ValueError("on purpose")
 
-    for name in ("gone", "kept"):
-        client.enqueue("q", "", name=name)
-    with service:
-        eventually(lambda: "'q/kept' is dead" in caplog.text)
-    assert "'q/gone' has failed" in caplog.text and "'q/gone' is dead" not in caplog.text
+    for _ in range(100):
+        client.enqueue("q", "")
+    with concurrent.futures.ThreadPoolExecutor() as threads, service:
+        eventually(lambda: sum(each.result() for each in list(deletions)) == 100)
+    assert "has failed" in caplog.text and "is dead" not in caplog.text
 
 
 def test_a_blocked_event_loop_leaves_its_tasks_to_others_until_it_runs_again(client):

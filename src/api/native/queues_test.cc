@@ -198,7 +198,12 @@ TEST_F(QueuesTest, TheAnswerToAFailureTellsADeadTaskFromOneThatIsGone) {
   for (const char* key : {"emails/a", "emails/b"}) {
     cluster_.put(key, "");
     const auto taken = take(calls_)->answer<v1::TasksTaken>();
-    cluster_.remove(key);
+    // The failure arrives before the leader has taken the deleted task from its worker.
+    etcdserverpb::DeleteRangeRequest deletion;
+    deletion.set_key(key);
+    const auto deleting = cluster_.open("/etcdserverpb.KV/DeleteRange", 1, {});
+    deleting->send_request(deletion);
+    deleting->half_close();
     ended = failed(taken.tasks(0))->answer<v1::TaskEnded>();
     EXPECT_TRUE(ended.gone()) << key;
     EXPECT_FALSE(ended.again()) << key;

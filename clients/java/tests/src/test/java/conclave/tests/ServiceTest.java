@@ -31,6 +31,7 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.locks.LockSupport;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -121,20 +122,22 @@ class ServiceTest {
   }
 
   @Test
-  void aTaskThatWasDeletedBeforeItFailedIsNotLoggedAsDead(ConclaveClient client) throws Exception {
+  void aTaskThatIsDeletedAsItFailsIsNotLoggedAsDead(ConclaveClient client) throws Exception {
     Logger log = Logger.getLogger("conclave");
-    log.setFilter(line -> seen.add(line.getMessage()));
+    log.setFilter(line -> !seen.add(line.getMessage()));
     try {
-      List.of("deleting/gone", "deleting/kept").forEach(key -> client.put(key, ""));
-      service.declareQueue("deleting", QueueSettings.none().attempts(2).backoff(Duration.ofMillis(1))).work("deleting", task -> {
-        if (task.key().equals("deleting/gone")) {
-          client.delete(task.key());
-        }
+      for (int i = 0; i < 100; i++) {
+        client.put("deleting/" + i, "");
+      }
+      // The failure must arrive after the deletion, but before the leader has taken the task away. Some of these tasks hit that moment.
+      service.declareQueue("deleting", QueueSettings.none().backoff(Duration.ofHours(1))).work("deleting", task -> {
+        new Thread(() -> client.delete(task.key())).start();
+        LockSupport.parkNanos(task.token() % 10 * 100_000);
         throw new IllegalStateException("on purpose");
       }).start();
-      eventually(() -> seen.toString().contains("'deleting/kept' is dead"));
-      assertEquals(List.of(true, false), List.of(seen.toString().contains("'deleting/gone' has failed"),
-          seen.toString().contains("'deleting/gone' is dead")));
+      eventually(() -> client.getPrefix("deleting/").keyValues().isEmpty());
+      service.close();
+      assertEquals(List.of(true, false), List.of(seen.toString().contains("has failed"), seen.toString().contains("is dead")));
     } finally {
       log.setFilter(null);
     }
