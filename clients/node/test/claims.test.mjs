@@ -50,6 +50,16 @@ test("disposal reports only a loss that the work has not seen", async t => {
   assert.equal(await client.get("key"), undefined);
 });
 
+test("a fetch that has finished does not hide a later loss from disposal", async t => {
+  const held = await shared.connect(t).lock("fetched");
+  await (await fetch(`http://${shared.cluster.endpoints}/health`, { signal: held.signal })).text();
+  // Like the listener that fetch leaves behind, which a garbage collection may remove at any time.
+  held.signal.addEventListener("abort", () => held.signal.reason);
+  await force(held);
+  await held.whenStopped();
+  await assert.rejects(held[Symbol.asyncDispose](), { name: "Lost", reason: "FORCED" });
+});
+
 test("the signal shows a loss while the event loop is blocked", async t => {
   const held = await shared.connect(t).lock("blocked");
   const { signal } = held;

@@ -29,7 +29,7 @@ export class Held extends Grant implements AsyncDisposable {
     if (loss) throw loss;
   }
 
-  /** Like `release`, but does not repeat a loss that the work has already seen, which would hide the block's own error. */
+  /** Like `release`, but does not repeat a loss that a check or a guarded call has thrown, which would hide that error. */
   async [Symbol.asyncDispose](): Promise<void> {
     const { isNoticed } = tenureOf(this);
     const loss = await this.giveUp();

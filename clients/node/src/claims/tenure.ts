@@ -31,7 +31,7 @@ const TIMED_OUT = { reason: "TIMED_OUT", message: "it has run longer than runMax
 export class Tenure {
   /** How far a task is with completing itself by deleting its key. */
   completion: "none" | "under way" | "done" = "none";
-  /** The work has been given the reason why it must stop. */
+  /** The reason why the work must stop has been thrown at it. */
   isNoticed = false;
   #loss?: Cause;
   #request?: Cause;
@@ -52,7 +52,8 @@ export class Tenure {
     this.mustStop();
     return Object.defineProperties(signal, {
       aborted: { get: () => this.mustStop() },
-      reason: { get: () => this.notice() },
+      // Reading this is no notice. A fetch that has long finished still reads it, and would hide the loss of a lock from `await using`.
+      reason: { get: () => (this.mustStop() ? this.#errorOfEnding() : undefined) },
       throwIfAborted: { value: () => this.check() },
     });
   }
