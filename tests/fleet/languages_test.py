@@ -309,6 +309,8 @@ class Fleet:
                 # This process's own client may be at the frozen server, which would draw the round out.
                 time.sleep(FAULT_SECONDS)
             self.keep_busy_until("the round ends", lambda: time.monotonic() > end)
+        # The pool would set a worker aside after its third lost session, and then give it no item for about as long as LIMIT.
+        surely(lambda: self._client.retry_items("fleet-pool"))
         self.wait_until_all_work()
         for worker in self._workers:
             self.keep_busy_until(f"{worker.id} is on gRPC streams", functools.partial(worker.is_on_streams, broken[worker]))
