@@ -251,7 +251,10 @@ class Commands:
                     # A thread's wait cannot be cancelled, so it is limited.
                     async with entered(self.client.lock(f"{name}/{number}", 30 if USES_THREADS else None, **options)):
                         reasons[number] = ""
-                        await result_of(may_release.wait())
+                        # asyncio cancels the block when its lock is lost, but this work is to go on regardless.
+                        while not may_release.is_set():
+                            with contextlib.suppress(asyncio.CancelledError):
+                                await result_of(may_release.wait())
                 except conclave.Error as error:
                     if error.reason != "TIMED_OUT" or is_unlocked():
                         reasons.setdefault(number, error.reason)
