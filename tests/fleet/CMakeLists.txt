@@ -3,6 +3,7 @@ conclave_test_program(fleet_native SOURCES native.cc DEPENDS conclave_client)
 add_test(NAME fleet.mixed
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/fleet_test.py --conclave $<TARGET_FILE:conclave>
           --native $<TARGET_FILE:fleet_native> --build ${CMAKE_BINARY_DIR}/interop)
+add_test(NAME fleet.judge COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/judge_test.py)
 # Ten thousand cancels, time limits and clients that vanish.
 conclave_test_program(fleet_cancels SOURCES cancels.cc DEPENDS conclave_session_core conclave_net conclave_proto)
 add_test(NAME fleet.cancels

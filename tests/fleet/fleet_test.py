@@ -7,8 +7,8 @@ fleet_test.py --conclave BINARY --native BINARY --build DIRECTORY [--seconds N] 
 
 What the resource holds against them: a token that two bring; a token below one that was there before, from somebody who
 was not disturbed; somebody who comes in while another is inside who was not disturbed. Disturbed is who was paused or
-killed, or whose claim was taken away, since he came in: such a one's writes with an old token must be refused, and that is
-counted.
+killed, or whose claim was taken away, since he came in the time before: such a one's writes with an old token must be
+refused, and that is counted.
 """
 import argparse
 import os
@@ -38,6 +38,7 @@ class Resource:
         self.inside = None      # (token, owner)
         self.disturbed = {}     # owner: number of times
         self.entered_at = {}    # owner: that number when it came in
+        self.claimed_at = {}    # owner: that number when it came in the time before, which was before it made its claim
         self.violations = []
         self.entries = {}       # by owner
         self.refused = 0
@@ -48,7 +49,7 @@ class Resource:
             self.disturbed[owner] = self.disturbed.get(owner, 0) + 1
 
     def was_disturbed(self, owner):
-        return self.disturbed.get(owner, 0) != self.entered_at.get(owner, 0)
+        return self.disturbed.get(owner, 0) != self.claimed_at.get(owner, 0)
 
     def ask(self, what, token, owner):
         with self.mutex:
@@ -61,20 +62,21 @@ class Resource:
             known = self.owner_of.setdefault(token, owner)
             if known != owner:
                 self.violations.append(f"token {token} of {known} is brought by {owner} too")
+            if what == "enter":
+                # A worker that was paused beyond its TTL may come in with a claim that has expired, because etcd's Campaign
+                # does not check its own key. The next holder then rightly comes in beside it.
+                self.claimed_at[owner] = self.entered_at.get(owner, 0)
+                self.entered_at[owner] = self.disturbed.get(owner, 0)
             if token < self.highest:
                 self.refused += 1
-                # Who was disturbed before he came in may be late as well.
                 if not self.was_disturbed(owner):
                     self.violations.append(f"{owner} comes with {token}, after {self.highest}, and was not disturbed")
-                if what == "enter":
-                    self.entered_at[owner] = self.disturbed.get(owner, 0)
                 return "stale"
             self.highest = token
             if what == "enter":
                 if self.inside is not None and not self.was_disturbed(self.inside[1]):
                     self.violations.append(f"{owner} comes in with {token} while {self.inside[1]} is, with {self.inside[0]}")
                 self.inside = (token, owner)
-                self.entered_at[owner] = self.disturbed.get(owner, 0)
                 self.entries[owner] = self.entries.get(owner, 0) + 1
             elif what == "exit" and self.inside == (token, owner):
                 self.inside = None
