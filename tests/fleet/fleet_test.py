@@ -7,8 +7,8 @@ fleet_test.py --conclave BINARY --native BINARY --build DIRECTORY [--seconds N] 
 
 What the resource holds against them: a token that two bring; a token below one that was there before, from somebody who
 was not disturbed; somebody who comes in while another is inside who was not disturbed. Disturbed is who was paused or
-killed, or whose claim was taken away, since he came in the time before: such a one's writes with an old token must be
-refused, and that is counted.
+killed, or whose claim was taken away, since he came in: such a one's writes with an old token must be refused, and that is
+counted. A worker also counts as disturbed for one turn if its claim may have expired in a long pause before that turn.
 """
 import argparse
 import os
@@ -38,18 +38,22 @@ class Resource:
         self.inside = None      # (token, owner)
         self.disturbed = {}     # owner: number of times
         self.entered_at = {}    # owner: that number when it came in
-        self.claimed_at = {}    # owner: that number when it came in the time before, which was before it made its claim
+        self.stalled = set()    # the owners that have had a long pause since they last came in
+        self.late = set()       # the owners that had one before they last came in
         self.violations = []
         self.entries = {}       # by owner
         self.refused = 0
         self.left = 0
 
-    def disturb(self, owner):
+    def disturb(self, owner, pause=0):
         with self.mutex:
+            # Clients renew after a third of the TTL, so a shorter pause cannot cost a claim.
+            if pause >= TTL / 2:
+                self.stalled.add(owner)
             self.disturbed[owner] = self.disturbed.get(owner, 0) + 1
 
     def was_disturbed(self, owner):
-        return self.disturbed.get(owner, 0) != self.claimed_at.get(owner, 0)
+        return owner in self.late or self.disturbed.get(owner, 0) != self.entered_at.get(owner, 0)
 
     def ask(self, what, token, owner):
         with self.mutex:
@@ -63,20 +67,24 @@ class Resource:
             if known != owner:
                 self.violations.append(f"token {token} of {known} is brought by {owner} too")
             if what == "enter":
-                # A worker that was paused beyond its TTL may come in with a claim that has expired, because etcd's Campaign
-                # does not check its own key. The next holder then rightly comes in beside it.
-                self.claimed_at[owner] = self.entered_at.get(owner, 0)
-                self.entered_at[owner] = self.disturbed.get(owner, 0)
+                # After a long pause, a worker may come in with a claim that has expired, because etcd's Campaign does not
+                # check its own key. The next holder then rightly comes in beside it.
+                self.late = (self.late - {owner}) | (self.stalled & {owner})
+                self.stalled.discard(owner)
             if token < self.highest:
                 self.refused += 1
+                # Who was disturbed before he came in may be late as well.
                 if not self.was_disturbed(owner):
                     self.violations.append(f"{owner} comes with {token}, after {self.highest}, and was not disturbed")
+                if what == "enter":
+                    self.entered_at[owner] = self.disturbed.get(owner, 0)
                 return "stale"
             self.highest = token
             if what == "enter":
                 if self.inside is not None and not self.was_disturbed(self.inside[1]):
                     self.violations.append(f"{owner} comes in with {token} while {self.inside[1]} is, with {self.inside[0]}")
                 self.inside = (token, owner)
+                self.entered_at[owner] = self.disturbed.get(owner, 0)
                 self.entries[owner] = self.entries.get(owner, 0) + 1
             elif what == "exit" and self.inside == (token, owner):
                 self.inside = None
@@ -191,14 +199,16 @@ def main():
                     continue
                 next_act = now + draw.uniform(0.5, 2.0)
                 worker = draw.choice([worker for worker in workers if worker not in paused])
-                resource.disturb(worker.owner)
                 if worker.may_die and draw.random() < 0.5:
+                    resource.disturb(worker.owner)
                     worker.end()
                     worker.start()
                     counts["killed"] += 1
                 else:
+                    pause = draw.uniform(0.2, 2 * TTL)
+                    resource.disturb(worker.owner, pause)
                     worker.signal(signal.SIGSTOP)
-                    paused[worker] = now + draw.uniform(0.2, 2 * TTL)
+                    paused[worker] = now + pause
                     counts["paused"] += 1
         finally:
             for worker in workers:
