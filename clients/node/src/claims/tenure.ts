@@ -52,7 +52,7 @@ export class Tenure {
     this.mustStop();
     return Object.defineProperties(signal, {
       aborted: { get: () => this.mustStop() },
-      // Reading this is no notice. A fetch that has long finished still reads it, and would hide the loss of a lock from `await using`.
+      // This must not set `isNoticed`. A finished fetch still reads the reason, and `await using` would then not report a lost lock.
       reason: { get: () => (this.mustStop() ? this.#errorOfEnding() : undefined) },
       throwIfAborted: { value: () => this.check() },
     });
