@@ -33,5 +33,5 @@ conclave_test(coordination_test
     queue/queues_test.cc common/recipe_test.cc session/session_faults_test.cc coordinator_test.cc state_check_test.cc
     timer/timers_test.cc pool/balance_test.cc pool/failures_test.cc queue/consumer_failures_test.cc claims/claim_level_test.cc
     queue/away_test.cc queue/bad_days_test.cc session/old_requests_test.cc queue/turns_test.cc
-    queue/attempt_history_test.cc common/command_builder_test.cc
+    queue/attempt_history_test.cc queue/backlog_test.cc common/command_builder_test.cc
   DEPENDS conclave_coordination_checks)

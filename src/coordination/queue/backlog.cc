@@ -20,9 +20,17 @@ const Backlog::Task* Backlog::first_of(const Line& line, Kind kind) {
   return std::get<Kind>(*first) == kind ? &std::get<Task>(*first) : nullptr;
 }
 
+// A deleted task may still be listed beside a postponed one of the same name, until its deletion has been processed. So
+// `created` is tried first, or removing the deleted task would remove the other one.
 Backlog::Waiting::const_iterator Backlog::find_in(const Line& line, Revision created, std::string_view name) const {
+  const auto found = find_by_revision(line, created, name);
+  if (found != line.waiting.end()) return found;
+  const auto postponed = postponed_.find(name);
+  return postponed == postponed_.end() ? found : find_by_revision(line, postponed->second, name);
+}
+
+Backlog::Waiting::const_iterator Backlog::find_by_revision(const Line& line, Revision created, std::string_view name) {
   if (line.waiting.empty()) return line.waiting.end();
-  if (const auto found = postponed_.find(name); found != postponed_.end()) created = found->second;
   const auto first = line.waiting.begin();
   const auto last_kind = static_cast<uint8_t>(line.waiting.rbegin()->first);
   for (auto kind = static_cast<uint8_t>(first->first); kind <= last_kind; ++kind) {
@@ -102,7 +110,8 @@ void Backlog::erase_waiting(Line& line, Waiting::const_iterator task) {
   const auto& [kind, erased] = *task;
   if (kind == Kind::kRetry) retries_.erase(erased.retry_order());
   if (!suspects_.empty()) suspects_.erase(erased);
-  if (!postponed_.empty()) postponed_.erase(erased.name);
+  if (const auto found = postponed_.find(erased.name); found != postponed_.end() && found->second == erased.created)
+    postponed_.erase(found);
   const auto count = ready_counts_.find(erased.ready_at);
   if (--count->second == 0) ready_counts_.erase(count);
   line.waiting.erase(task);

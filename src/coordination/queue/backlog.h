@@ -139,6 +139,8 @@ class Backlog {
 
   [[nodiscard]] static const Task* first_of(const Line& line, Kind kind);
   [[nodiscard]] Waiting::const_iterator find_in(const Line& line, Revision created, std::string_view name) const;
+  [[nodiscard]] static Waiting::const_iterator find_by_revision(const Line& line, Revision created,
+                                                                std::string_view name);
   [[nodiscard]] std::string_view line_key_of(std::string_view task) const;
   [[nodiscard]] Lines::iterator find_or_add_line(std::string_view key);
   [[nodiscard]] Offers offers_of(const Line& line) const;
