@@ -63,7 +63,8 @@ TEST_F(OldPeerTest, AnEntryThatItHasOverwrittenWhileCatchingUpIsSentAgain) {
 
 TEST_F(OldPeerTest, CatchingUpBacksUpPastTheStartOfItsLog) {
   cluster.isolate(1);
-  while (cluster.raft(1).role() != Role::kPreCandidate) cluster.fire_deadline(1);
+  for (int i = 0; i < 100 && cluster.raft(1).role() != Role::kPreCandidate; ++i) cluster.fire_deadline(1);
+  ASSERT_EQ(cluster.raft(1).role(), Role::kPreCandidate);
   const Position own = cluster.raft(1).log().last();
   const Position ahead{.term = own.term, .index = own.index + 5};
   cluster.step(1, LinkBroken{.peer = NodeId(2)});

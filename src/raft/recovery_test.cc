@@ -113,7 +113,8 @@ TEST_F(RecoveryTest, OnlyALogThatHasTheProofServesARepair) {
 
 TEST_F(RecoveryTest, CatchesUpOnlyFromALogThatEndsLater) {
   start({entry(1, 1), entry(2, 3)}, 3);
-  while (cluster.raft(2).status().role != Role::kPreCandidate) cluster.fire_deadline(2);
+  for (int i = 0; i < 100 && cluster.raft(2).status().role != Role::kPreCandidate; ++i) cluster.fire_deadline(2);
+  ASSERT_EQ(cluster.raft(2).status().role, Role::kPreCandidate);
   cluster.drop([](const Message&) { return true; });
   const Term campaign = cluster.raft(2).status().term.next();
   // A longer log with a lower last term must never be fetched, whatever the reason for the rejected vote.
