@@ -24,7 +24,11 @@ namespace conclave::coordination {
 
 inline constexpr std::string_view kTimerRecordPrefix = "timer/";
 inline constexpr std::string_view kDoneTimerPrefix = "timer/done/";
+inline constexpr std::string_view kLossTimerPrefix = "timer/item/";
 inline constexpr std::string_view kClockRecordKey = "clock";
+
+// An item's timer outlasts its wait, so that a server that starts just then does not take the loss for a new one.
+inline constexpr Duration kLossTimerSurplus = std::chrono::minutes(1);
 
 struct TimerRecord {
   bool is_started = false;

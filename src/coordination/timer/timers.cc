@@ -138,7 +138,8 @@ void Timers::count_delay(const TimerMap::value_type& entry, int change) {
   if (timer.applied_at != kNever || key.starts_with(kDoneTimerPrefix) || key.starts_with(keyspace::kResultKind) ||
       key.starts_with(keyspace::kItemErrorKind))
     return;
-  const auto second = delays_by_end_.try_emplace(std::chrono::floor<std::chrono::seconds>(timer.time)).first;
+  const Duration end = key.starts_with(kLossTimerPrefix) ? timer.time - kLossTimerSurplus : timer.time;
+  const auto second = delays_by_end_.try_emplace(std::chrono::floor<std::chrono::seconds>(end)).first;
   second->second += change;
   if (second->second == 0) delays_by_end_.erase(second);
 }
@@ -189,8 +190,10 @@ void Timers::reassign_some() {
 // one soon, and the timers advance even on a server that never stays up for a minute.
 Duration Timers::tick_interval() const {
   Duration interval = clock_.at - hastened_at_;
-  if (!delays_by_end_.empty())
-    interval = std::min(interval, (delays_by_end_.begin()->first - clock_.reading) / kTicksPerRemainingDelay);
+  // An item's timer stays for a while after its wait, and needs no frequent ticks then.
+  const auto next = delays_by_end_.lower_bound(std::chrono::floor<std::chrono::seconds>(clock_.reading));
+  if (next != delays_by_end_.end())
+    interval = std::min(interval, (next->first - clock_.reading) / kTicksPerRemainingDelay);
   return std::clamp(interval, kTickIntervalMin, kTickIntervalMax);
 }
 

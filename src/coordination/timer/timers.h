@@ -98,7 +98,7 @@ class Timers final : public Primitive {
   std::optional<std::string> next_key_to_load_;
   Garbage garbage_;
 
-  // How many started timers end in each second, without those of unique names, for which nobody waits.
+  // How many delays end in each second. Only started timers for which somebody waits are counted.
   std::map<std::chrono::seconds, int64_t> delays_by_end_;
   Instant hastened_at_;
   ClockSample clock_;

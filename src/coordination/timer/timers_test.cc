@@ -121,6 +121,14 @@ TEST_F(ClockTicksTest, TheEndOfAUniqueNameNeedsNoTicksOfItsOwn) {
   EXPECT_EQ(entries_within(1min), 2U) << "its start and its end";
 }
 
+TEST_F(ClockTicksTest, TheWaitOfAnItemGetsTheTicksOfADelayAndTheRestOfItsTimerNone) {
+  backend_.advance(5min);
+  put_record(loss_timer_key("pool", "item"), encode_loss_timer({}, 5s, 0s));
+  EXPECT_GE(entries_within(5s), 8U);
+  backend_.advance(2s);
+  EXPECT_LE(entries_within(50s), 1U);
+}
+
 TEST_F(ClockTicksTest, AReturningVoterGetsATickAtOnceAndAFewMore) {
   (void)enqueue_later("a", std::chrono::days(30));
   backend_.advance(330s);

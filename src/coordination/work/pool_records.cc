@@ -15,8 +15,6 @@ namespace {
 
 constexpr uint8_t kFormatVersion = 1;
 constexpr size_t kWorkerNameBytesMax = 128;
-// An item's timer outlasts its wait, so that a server that starts just then does not take the loss for a new one.
-constexpr Duration kLossTimerSurplus = std::chrono::minutes(1);
 constexpr uint64_t kLossMsMax = 3'600'000;
 constexpr std::string_view kPoolSeparator("\0", 1);
 

@@ -24,6 +24,7 @@
 #include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/pool.pb.h"
+#include "coordination/common/timer_record.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
@@ -38,7 +39,6 @@ inline constexpr uint32_t kPoolRejoinMsMax = 600'000;
 
 inline constexpr std::string_view kWorkerRecordPrefix = "worker/";
 inline constexpr std::string_view kPoolSequencerRecordPrefix = "decided/";
-inline constexpr std::string_view kLossTimerPrefix = "timer/item/";
 inline constexpr std::string_view kDrainMarkPrefix = "drain/";
 inline constexpr std::string_view kDrainTimerPrefix = "timer/drain/";
 inline constexpr std::string_view kAwayRecordPrefix = "away/";
