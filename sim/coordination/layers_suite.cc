@@ -97,8 +97,6 @@ void add_layers_suite() {
   suite.rare_coverage_marks = {"candidate_has_a_key", "client_claim_lost_while_away", "client_orphan_released",
                                "pool_item_not_given_back", "queue_task_buried", "session_attached_after_large_entry",
                                "session_operation_again", "session_refused_before", "pool_worker_probed",
-                               // One worker must fail three times in a row, and only a quarter of the seeds have pools.
-                               "pool_worker_set_aside",
                                // This takes a task's last attempt, and ten rests of a worker that is set aside.
                                "queue_worker_probed",
                                // A task must start between the planning of a purge's step and its command.
