@@ -335,6 +335,8 @@ inline constexpr char kRevisionCompacted[] = "REVISION_COMPACTED";
 inline constexpr char kNamespaceFull[] = "NAMESPACE_FULL";
 // The namespace has reached one of its rates, or its limit of watches or waiters.
 inline constexpr char kNamespaceBusy[] = "NAMESPACE_BUSY";
+// The cluster was just restored, and grants nothing until the old cluster's holders must have stopped.
+inline constexpr char kGrantsPaused[] = "GRANTS_PAUSED";
 // An imported fact is about a task that does not exist.
 inline constexpr char kFactWithoutTask[] = "FACT_WITHOUT_TASK";
 
@@ -357,7 +359,8 @@ inline constexpr char kStaleIncarnation[] = "STALE_INCARNATION";
          name == kNoLeader ||
          name == kDatabaseFull ||
          name == kNamespaceFull ||
-         name == kNamespaceBusy;
+         name == kNamespaceBusy ||
+         name == kGrantsPaused;
 }
 
 // Another server may be able to handle the request.
@@ -365,7 +368,8 @@ inline constexpr char kStaleIncarnation[] = "STALE_INCARNATION";
   return name == kNoQuorum ||
          name == kOverloaded ||
          name == kNoLeader ||
-         name == kNamespaceBusy;
+         name == kNamespaceBusy ||
+         name == kGrantsPaused;
 }
 
 // Although the code is UNAVAILABLE, the request had no effect, so even a write may go to another server.
@@ -466,7 +470,8 @@ inline constexpr char kStaleIncarnation[] = "STALE_INCARNATION";
          name == kNoLeader ||
          name == kDatabaseFull ||
          name == kNamespaceFull ||
-         name == kNamespaceBusy;
+         name == kNamespaceBusy ||
+         name == kGrantsPaused;
 }
 
 // The user may not do this.
@@ -544,6 +549,7 @@ inline constexpr char kStaleIncarnation[] = "STALE_INCARNATION";
   if (name == kRevisionCompacted) return {};
   if (name == kNamespaceFull) return kNoSpace;
   if (name == kNamespaceBusy) return kOverloaded;
+  if (name == kGrantsPaused) return kOverloaded;
   if (name == kFactWithoutTask) return kInvalidRequest;
   if (name == kAlreadyApplied) return {};
   if (name == kPastTerm) return {};
@@ -558,6 +564,7 @@ struct Text {
 // The longest come first. Only net/grpc/status_reason.cc reads this.
 inline constexpr Text kTexts[] = {
     {"the key that this lease would claim exists without a lease, so it holds no lock or election; delete it first", kNameTaken},
+    {"this cluster was just restored, and grants nothing for 15 seconds, so that the old holders stop first; retry", kGrantsPaused},
     {"this key is a claim on a lock or election, so a put must keep its lease, and the value of a shared lock", kNameTaken},
     {"with a lease, this key would displace the holder of the lock or election above it; delete the key first", kNameTaken},
     {"etcdserver: can only promote a learner member which is in sync with leader", kLearnerNotReady},

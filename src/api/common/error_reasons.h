@@ -60,6 +60,7 @@ namespace conclave::api {
     case keyspace::ErrorId::kNamespaceWriteRate: return reason::kNamespaceBusy;
     case keyspace::ErrorId::kNamespaceWatches: return reason::kNamespaceBusy;
     case keyspace::ErrorId::kNamespaceWaiters: return reason::kNamespaceBusy;
+    case keyspace::ErrorId::kGrantsPaused: return reason::kGrantsPaused;
     default: return {};
   }
 }

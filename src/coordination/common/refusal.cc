@@ -17,6 +17,8 @@ Refusal refusal_of(ErrorId error) {
       return {kUnavailable, reason::kNoQuorum, "this server installed a snapshot; nothing was done: try again"};
     case ErrorId::kTooManyRequests:
       return {kResourceExhausted, reason::kOverloaded, "the server is overloaded; nothing was done: try again later"};
+    case ErrorId::kGrantsPaused:
+      return {kResourceExhausted, reason::kOverloaded, keyspace::error_text(error)};
     case ErrorId::kNoSpace:
       return {kResourceExhausted, reason::kNoSpace,
               "the quota is used up; nothing was done: delete keys or raise the quota"};

@@ -140,7 +140,9 @@ enum class GrpcCode : uint8_t {
   X(kPutWouldAlterClaim, kFailedPrecondition,                                                                      \
     "this key is a claim on a lock or election, so a put must keep its lease, and the value of a shared lock")     \
   X(kKeyIsNoClaim, kFailedPrecondition,                                                                            \
-    "the key that this lease would claim exists without a lease, so it holds no lock or election; delete it first")
+    "the key that this lease would claim exists without a lease, so it holds no lock or election; delete it first") \
+  X(kGrantsPaused, kResourceExhausted,                                                                             \
+    "this cluster was just restored, and grants nothing for 15 seconds, so that the old holders stop first; retry")
 
 enum class ErrorId : uint8_t {
 #define X(identifier, code, text) identifier,

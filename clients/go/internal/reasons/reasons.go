@@ -152,6 +152,7 @@ func IsNamespaceLimit(reason string) bool {
 
 var texts = [][2]string{
 	{"the key that this lease would claim exists without a lease, so it holds no lock or election; delete it first", "NAME_TAKEN"},
+	{"this cluster was just restored, and grants nothing for 15 seconds, so that the old holders stop first; retry", "OVERLOADED"},
 	{"this key is a claim on a lock or election, so a put must keep its lease, and the value of a shared lock", "NAME_TAKEN"},
 	{"with a lease, this key would displace the holder of the lock or election above it; delete the key first", "NAME_TAKEN"},
 	{"auth: authentication failed, password was given for no password user", "UNAUTHENTICATED"},
