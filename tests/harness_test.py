@@ -15,8 +15,8 @@ from harness.wait import Timeout, wait_until
 
 HARNESS = ROOT / "tests/harness"
 LINKS = {"harness": HARNESS, "conclave": ROOT / "clients/python/src/conclave"}
-INSTALLED = {"boto3", "botocore", "cronsim", "etcd3", "google", "grpc", "django", "fastapi", "opentelemetry", "psycopg",
-             "pydantic", "pytest", "yaml"}
+INSTALLED = {"anyio", "asgiref", "boto3", "botocore", "cronsim", "etcd3", "google", "grpc", "django", "fastapi", "opentelemetry",
+             "psycopg", "pydantic", "pytest", "uvloop", "yaml"}
 # For each pattern, the only module that may have it.
 ONLY_IN = {r"\bsys\.path\b|\baddsitedir\b": None, r"\bdef wait_until\(": "wait.py", r"\burlopen\((?!')": "calls.py",
            r"--pdeathsig": "child.py"}

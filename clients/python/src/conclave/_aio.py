@@ -9,6 +9,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack
 
 from . import _administration, _schedules
+from ._abandoned_threads import ThreadWatch
 from ._cancellations import swallows_cancellation
 from ._claims import TERM_PAUSE, Candidacy, Leader, LockClaim, read_leader
 from ._closed_loops import closed_loops
@@ -144,13 +145,16 @@ class Client:
     @contextlib.asynccontextmanager
     async def lock(self, name: str, wait: float | None = None, *, shared: bool = False, at_once: int = 1, lock_delay: float = 0,
                    note: str = "", ride_out: bool = False) -> AsyncIterator[Held]:
-        """With asyncio, the block is cancelled if the lock is lost, and then raises Lost."""
+        """With asyncio, the block is cancelled if the lock is lost, and then raises Lost.
+
+        A cancelled block keeps the lock until the threads that it was awaiting have ended.
+        """
         claim = LockClaim(self._engine.get(), asyncio.current_task(), name, wait=wait, shared=shared, at_once=at_once,
                           lock_delay=lock_delay, note=note, ride_out=ride_out)
         try:
             with closed_loops.guarding(claim.start_release):
                 grant = claim.check_before_block(await _run(claim.acquire()))
-                with _cancelling(grant):
+                async with _cancelling(grant):
                     yield Held(grant)
         finally:
             loss = await _result_of(claim.start_release())
@@ -328,7 +332,7 @@ def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client
 
 
 async def to_thread(function: Callable[P, T], /, *arguments: P.args, **options: P.kwargs) -> T:
-    """Works like asyncio.to_thread(), but a cancellation waits for the thread, so nothing is released while the function runs."""
+    """Works like asyncio.to_thread(), but every cancellation waits for the thread, even that of your own timeout."""
     cancellation: asyncio.CancelledError | None = None
 
     def call() -> T:
@@ -451,7 +455,7 @@ def _in_tasks(function: Callable[[T], Awaitable[object]], wrap: Callable[[Work],
 
 
 async def _call(function: Callable[[T], Awaitable[object]], argument: T, grant: Grant) -> None:
-    with _cancelling(grant):
+    async with _cancelling(grant):
         await _await_call(function, argument, grant)
 
 
@@ -479,20 +483,25 @@ def _listening(grant: Grant, callback: Callable[[], object]) -> Iterator[None]:
         grant.listeners.discard(listener)
 
 
-@contextlib.contextmanager
-def _cancelling(grant: Grant) -> Iterator[None]:
-    """Cancels the block when its work must end, and turns that cancellation into Lost, as asyncio.timeout() does."""
+@contextlib.asynccontextmanager
+async def _cancelling(grant: Grant) -> AsyncIterator[None]:
+    """Cancels the block when its work must end, and turns that cancellation into Lost, as asyncio.timeout() does.
+
+    After a cancellation, it ends only when the threads have ended that the block was awaiting.
+    """
     task = asyncio.current_task()
     assert task
     earlier_cancellations = task.cancelling()
     is_active = True
     cause: Lost | None = None
     timer: asyncio.TimerHandle
+    threads = ThreadWatch(grant)
 
     def cancel() -> None:
         nonlocal cause
         if is_active and not cause and grant.reason_to_cancel():
             cause = grant.tell(grant.ending())
+            threads.has_cancelled = True
             task.cancel()
 
     def on_change() -> None:
@@ -513,7 +522,8 @@ def _cancelling(grant: Grant) -> Iterator[None]:
     timer = task.get_loop().call_later(grant.time_to_jeopardy(), watch_clock)
     try:
         with _listening(grant, on_change):
-            yield
+            async with threads:
+                yield
     except asyncio.CancelledError:
         # A cancellation that somebody else has requested as well must go on.
         if cause and task.cancelling() == earlier_cancellations + 1:

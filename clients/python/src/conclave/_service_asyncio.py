@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, suppress
 from typing import Any, ParamSpec, Self, TypeVar, Unpack
 
+from ._abandoned_threads import innermost_watch
 from ._administration import QueueSettings
 from ._aio import Client, Held, Task
 from ._engine import EngineHandle
@@ -93,6 +94,8 @@ class Service(BaseService):
                     await stack.enter_async_context(manager)
                 else:
                     stack.enter_context(manager)
+                # While a thread goes on, it may need what the hook has opened, and the service must count as working.
+                stack.push_async_exit(innermost_watch().wait)
                 check_finished(await function(work))
 
         async def lead(term: Held) -> None:

@@ -1,0 +1,195 @@
+"""Cancelled work keeps what it holds until the threads that it was awaiting have ended."""
+import asyncio
+import concurrent.futures
+import contextlib
+import threading
+
+import anyio.to_thread
+import asgiref.sync
+import pytest
+import uvloop
+from support import LIMIT, eventually
+
+import conclave
+from conclave import aio
+
+# What is given up too early is gone after this time.
+PAUSE = 0.3
+
+
+class Step:
+    """Blocking work that goes on until the test ends it."""
+
+    def __init__(self):
+        self.has_begun, self.may_end = threading.Event(), threading.Event()
+
+    def run(self):
+        self.has_begun.set()
+        self.may_end.wait(LIMIT)
+
+    async def begin(self):
+        assert await asyncio.to_thread(self.has_begun.wait, LIMIT)
+
+
+@pytest.fixture
+def step():
+    made = Step()
+    yield made
+    made.may_end.set()
+
+
+async def in_own_executor(function):
+    executor = concurrent.futures.ThreadPoolExecutor(1)
+    try:
+        await asyncio.get_running_loop().run_in_executor(executor, function)
+    finally:
+        executor.shutdown(wait=False)
+
+
+async def in_task_group(function):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(asyncio.to_thread(function))
+
+
+WAYS = {
+    "to_thread": asyncio.to_thread,
+    "our to_thread": aio.to_thread,
+    "default executor": lambda function: asyncio.get_running_loop().run_in_executor(None, function),
+    "own executor": in_own_executor,
+    "gather": lambda function: asyncio.gather(asyncio.sleep(LIMIT), asyncio.to_thread(function)),
+    "task group": in_task_group,
+    "wait_for in time": lambda function: asyncio.wait_for(asyncio.to_thread(function), LIMIT),
+    "anyio": anyio.to_thread.run_sync,
+    "django": lambda function: asgiref.sync.sync_to_async(function)(),
+}
+
+
+async def is_running(task):
+    return not (await asyncio.wait([task], timeout=PAUSE))[0]
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
+@pytest.mark.parametrize("way", WAYS)
+def test_a_lock_is_kept_when_its_client_closes(site, step, caplog, run, way):
+    async def hold(client):
+        async with client.lock("l"):
+            await WAYS[way](step.run)
+
+    async def main():
+        client = aio.connect(ttl=30)
+        holder = asyncio.create_task(hold(client))
+        await step.begin()
+        closing = asyncio.create_task(client.close())
+        try:
+            assert await is_running(holder) and len(site.claims("l")) == 1
+        finally:
+            step.may_end.set()
+        with pytest.raises(conclave.Lost, match="CLIENT_CLOSED"):
+            await holder
+        await closing
+        assert site.claims("l") == []
+
+    run(main())
+    if way != "our to_thread":
+        eventually(lambda: "a thread that it awaited is still running" in caplog.text)
+
+
+@pytest.mark.parametrize("kind", ["lock", "term", "item", "task"])
+def test_nothing_passes_on_while_the_thread_of_a_cancelled_call_runs(site, client, step, kind):
+    client.create_pool("p", shards=1)
+    client.enqueue("q", "")
+
+    async def lock(own, function):
+        async with own.lock("l") as held:
+            await function(held)
+
+    call = {"lock": lock, "term": lambda own, function: own.elect("e", function), "item": lambda own, function: own.serve("p", function),
+            "task": lambda own, function: own.work("q", function)}[kind]
+
+    async def main():
+        taken_over = asyncio.Event()
+
+        async def take_over(held):
+            taken_over.set()
+            await held.wait()
+
+        async with aio.connect(ttl=30) as first, aio.connect(ttl=30) as second:
+            holder = asyncio.create_task(call(first, lambda _: asyncio.to_thread(step.run)))
+            await step.begin()
+            successor = asyncio.create_task(call(second, take_over))
+            try:
+                for _ in range(2):
+                    holder.cancel()
+                    await asyncio.sleep(PAUSE)
+                    assert not taken_over.is_set()
+            finally:
+                step.may_end.set()
+                await asyncio.wait_for(taken_over.wait(), LIMIT)
+                successor.cancel()
+                await asyncio.wait([holder, successor])
+            assert holder.cancelled()
+
+    asyncio.run(main())
+
+
+def test_a_service_keeps_its_term_and_its_hook_open(client, step):
+    events = []
+
+    @contextlib.contextmanager
+    def around(_):
+        try:
+            yield
+        finally:
+            events.append("hook closed")
+
+    service = aio.Service(around=around, ttl=30)
+
+    @service.lead("e")
+    async def lead(_):
+        await asyncio.to_thread(step.run)
+
+    async def main():
+        await service.start()
+        await step.begin()
+        stopping = asyncio.create_task(service.stop())
+        try:
+            assert await is_running(stopping) and client.leader("e") and not events
+        finally:
+            step.may_end.set()
+        await stopping
+        assert events == ["hook closed"] and client.leader("e") is None
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+@pytest.mark.parametrize("way", ["wait_for", "timeout", "background"])
+def test_a_thread_that_the_work_has_left_behind_is_not_waited_for(site, step, way, is_cancelled):
+    background = []
+
+    async def leave_behind():
+        if way == "background":
+            background.append(asyncio.create_task(asyncio.to_thread(step.run)))
+        elif way == "wait_for":
+            await asyncio.wait_for(asyncio.to_thread(step.run), PAUSE)
+        else:
+            async with asyncio.timeout(PAUSE):
+                await asyncio.to_thread(step.run)
+
+    async def hold():
+        async with aio.connect(ttl=30) as client, client.lock("l"):
+            with contextlib.suppress(TimeoutError):
+                await leave_behind()
+            await asyncio.sleep(PAUSE)
+            if is_cancelled:
+                asyncio.current_task().cancel()
+                await asyncio.sleep(LIMIT)
+
+    async def main():
+        holder = asyncio.create_task(hold())
+        await asyncio.wait([holder], timeout=LIMIT / 2)
+        step.may_end.set()
+        assert holder.done() and holder.cancelled() == is_cancelled
+        assert step.has_begun.is_set() and site.claims("l") == []
+
+    asyncio.run(main())
