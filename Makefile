@@ -104,6 +104,7 @@ upgrade:
 	@tests/upgrade/schedules.py
 	@tests/upgrade/schedule_runs.py
 	@tests/upgrade/libraries.py
+	@tests/upgrade/anonymous_clients.py
 
 ## make old-tests  before a release: the last release's tests of its commands and libraries, on this build
 old-tests:

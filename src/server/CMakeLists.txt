@@ -24,7 +24,7 @@ conclave_library(conclave_server
     recovery/rebuild_cluster.cc recovery/recover.cc recovery/restore.cc recovery/snapshot_file.cc server.cc service_manager.cc
     backup/backup_directory.cc backup/backup_scheduler.cc backup/backup_thread.cc data/catch_up_mark.cc
     recovery/saved_keys.cc monitoring/upkeep_view.cc ports/certificate_watcher.cc data/timeline_storage.cc recovery/restored_join.cc
-    backup/backup_place.cc recovery/old_directory.cc monitoring/directory_findings.cc
+    backup/backup_place.cc recovery/old_directory.cc monitoring/directory_findings.cc data/upgrade_check.cc
     ${console_source} build.cc log/log.cc
   DEPENDS conclave_api conclave_formation conclave_net conclave_node conclave_env conclave_proto
   APART build.cc)

@@ -74,6 +74,7 @@ struct ServerOptions {
   // The etcd version that is reported to etcd clients.
   std::string etcd_version = "3.6.0";
   bool insecure_plaintext = false;  // allows plaintext on addresses other than loopback
+  bool allow_anonymous = false;     // see AnonymousClients in plan.h
   net::KeepAlive keep_alive;        // applies to client connections
   // How often idle watches get etcd's progress notifications. It is zero to disable them, or at least
   // kWatchProgressIntervalMin.

@@ -23,6 +23,20 @@ Result<ClusterId> parse_cluster(std::string_view text) {
               "'{}' is not a cluster id: expected 16 hex digits, as printed by `conclave init`", text);
 }
 
+Result<AnonymousClients> anonymous_clients_of(const ServerOptions& options) {
+  if (is_loopback(options.client_listen.host) || !options.client_tls.ca.empty()) return AnonymousClients::kNone;
+  // Here --insecure-plaintext may be meant for the peer port, so it opens nothing.
+  if (options.client_tls != net::TlsFiles())
+    return options.allow_anonymous ? AnonymousClients::kAllowed : AnonymousClients::kRefused;
+  if (options.insecure_plaintext) return AnonymousClients::kAllowed;
+  return fail(ErrorCode::kInvalidArgument,
+              "the client port {} is beyond loopback, so it needs --client-cert and --client-key (`conclave cert` "
+              "creates them), and its clients need a login or a certificate from --client-ca. With "
+              "--insecure-plaintext instead, passwords are not encrypted, and anybody who reaches that port may read "
+              "and write everything unless access control is enabled",
+              options.client_listen.text());
+}
+
 }  // namespace
 
 Result<Address> parse_address(std::string_view text) {
@@ -80,15 +94,14 @@ Result<StartupPlan> make_startup_plan(const ServerOptions& options) {
     plan.self = *own;
     plan.peer_listen = options.peer_listen.value_or(Address{.host = own->host, .port = own->port});
   }
-  const auto is_open = [](const Address& listens, const net::TlsFiles& tls) {
-    return !is_loopback(listens.host) && tls == net::TlsFiles();
-  };
-  if (!options.insecure_plaintext &&
-      (is_open(options.client_listen, options.client_tls) || is_open(plan.peer_listen, options.peer_tls))) {
-    return fail(
-        ErrorCode::kInvalidArgument,
-        "listening beyond loopback without TLS needs --insecure-plaintext: anybody who reaches the port may read "
-        "and write everything unless access control is enabled, and passwords are not encrypted");
+  ASSIGN_OR_RETURN(plan.anonymous_clients, anonymous_clients_of(options));
+  plan.is_peer_port_open = !is_loopback(plan.peer_listen.host) && options.peer_tls == net::TlsFiles();
+  if (plan.is_peer_port_open && !options.insecure_plaintext) {
+    return fail(ErrorCode::kInvalidArgument,
+                "the peer port {} is beyond loopback, so it needs --peer-cert, --peer-key and --peer-ca (`conclave "
+                "cert` creates them). With --insecure-plaintext instead, anybody who reaches that port may read and "
+                "write everything, even if access control is enabled",
+                plan.peer_listen.text());
   }
   return plan;
 }

@@ -2,6 +2,7 @@
 // advertised address differ behind a published port, a load balancer or a second network card.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <string>
 #include <vector>
@@ -11,6 +12,14 @@
 
 namespace conclave::server {
 
+// What becomes of a client without a certificate while access control is disabled. This depends on the port, and never
+// on the client's address, because behind a proxy or a sidecar even strangers come from loopback.
+enum class AnonymousClients : uint8_t {
+  kNone,     // none gets here from another machine: the port is on loopback, or requires certificates
+  kAllowed,  // by --allow-anonymous, or by --insecure-plaintext if the port has no TLS
+  kRefused,
+};
+
 struct StartupPlan {
   std::vector<JoinEntry> servers;  // the --join list sorted by name, or only this server
   JoinEntry self;                  // this server's advertised address; port 0 means the port it will listen on
@@ -18,6 +27,8 @@ struct StartupPlan {
   Address peer_listen;
   std::vector<std::string> client_urls;  // the value of --client-advertise; may be empty
   std::optional<ClusterId> cluster;      // the value of --cluster
+  AnonymousClients anonymous_clients = AnonymousClients::kNone;
+  bool is_peer_port_open = false;  // it is beyond loopback and has no TLS
 };
 
 // Fails with kInvalidArgument.

@@ -42,6 +42,24 @@ TEST(PlanTest, InvalidOptionsAreExplained) {
             std::string::npos);
 }
 
+TEST(PlanTest, OnlyAFlagOpensAClientPortBeyondLoopback) {
+  ServerOptions options{.name = "n1"};
+  const auto anonymous = [&options] { return make_startup_plan(options).value().anonymous_clients; };
+  EXPECT_EQ(anonymous(), AnonymousClients::kNone);
+  options.client_listen.host = "0.0.0.0";
+  options.allow_anonymous = true;
+  EXPECT_FALSE(make_startup_plan(options)) << "it does not allow plaintext";
+  options.allow_anonymous = false;
+  options.insecure_plaintext = true;
+  EXPECT_EQ(anonymous(), AnonymousClients::kAllowed);
+  options.client_tls = {.certificate = "server.pem", .key = "server.key"};
+  EXPECT_EQ(anonymous(), AnonymousClients::kRefused) << "plaintext may be meant for the peer port";
+  options.allow_anonymous = true;
+  EXPECT_EQ(anonymous(), AnonymousClients::kAllowed);
+  options.client_tls.ca = "ca.pem";
+  EXPECT_EQ(anonymous(), AnonymousClients::kNone);
+}
+
 TEST(PlanTest, AddressesToListenAt) {
   EXPECT_EQ(parse_address("2379")->text(), "127.0.0.1:2379");
   EXPECT_EQ(parse_address(":0")->text(), "127.0.0.1:0");

@@ -23,6 +23,7 @@
 #include "server/data/local_storage.h"
 #include "server/data/prepared_state.h"
 #include "server/data/timeline_storage.h"
+#include "server/data/upgrade_check.h"
 #include "server/log/audit.h"
 #include "server/log/log.h"
 #include "server/log/recent_log.h"
@@ -125,6 +126,8 @@ class ServerProcess final : public Server,
   void start_timeline(bool is_restored);
   [[nodiscard]] ServedCluster served_cluster() const;
   [[nodiscard]] const Identity& identity() const { return storage_->identity(); }
+  [[nodiscard]] bool refuses_anonymous() const { return plan_.anonymous_clients == AnonymousClients::kRefused; }
+  [[nodiscard]] bool has_access_control() const { return service_ != nullptr && service_->is_access_control_enabled(); }
 
   void on_storage_result(node::StorageResult result);
   void with_client_port(std::function<void()> step);
@@ -218,7 +221,7 @@ Status ServerProcess::open() {
                 {{"host", plan_.self.host}});
   }
   if (!quick_build_warning().empty()) log_warning("quick_build", quick_build_warning());
-  warn_of_open_ports(options_, plan_);
+  warn_of_open_ports(plan_);
   certificates_.log_expiry(clock_.wall_milliseconds() / 1000, false);
   loop_.call_at(loop_.now() + kCertificateCheckInterval, [this] { check_certificate_expiry(); });
   loop_.post([this] {
@@ -231,8 +234,10 @@ Status ServerProcess::open() {
 
 Status ServerProcess::open_data() {
   const RequestedIdentity claim = requested_identity(options_, plan_, random_);
+  if (refuses_anonymous()) RETURN_IF_ERROR(check_no_clients_are_shut_out(options_.data));
   ASSIGN_OR_RETURN(DataDirectory data,
                    open_data_directory(options_.data, clock_, claim, {.segment_bytes = options_.segment_bytes}));
+  RETURN_IF_ERROR(record_access_check(data, /*has_passed=*/refuses_anonymous()));
   const DirectoryContents contents = data.contents();
   RETURN_IF_ERROR(check_restored_join(*data.disk, contents.voters, plan_.servers));
   storage_ =
@@ -382,6 +387,7 @@ api::ServiceOptions ServerProcess::service_options() {
   api.recent_log = [](uint64_t after) { return recent_log().lines_after(after); };
   api.page_access = page_access_of(options_);
   api.on_forced_action = log_forced_action;
+  api.access.refuses_anonymous = refuses_anonymous();
   api.access.audit = log_audit;
   api.access.run_in_background = std::bind_front(&BackgroundThread::run, &background_);
   api.generation = [this] { return formation_->core().generation().record().number; };
@@ -494,6 +500,8 @@ v1::ServerCondition ServerProcess::condition() const {
   }
   for (const v1::ClientCertificate& each : certificates_.ending_clients()) *condition.add_client_certificates() = each;
   for (const std::string& problem : tls_.problems()) condition.add_certificate_problems(problem);
+  // A server that is catching up may not have come to the users yet.
+  describe_ports(plan_, condition.has_lag_ms() && !has_access_control(), condition);
   status_exchange_->describe_unheard(loop_.now(), condition);
   return condition;
 }
@@ -678,17 +686,20 @@ ServedCluster ServerProcess::served_cluster() const {
 
 std::unique_ptr<net::CallHandler> ServerProcess::open(net::ServerCall& call) {
   if (auto decided = guard_call(call, served_cluster())) return decided;
-  if (call.path() == rpc::cluster::kInit.path) return make_init_call(call, loop_, *formation_);
+  const bool is_shut_out = refuses_anonymous() && !has_access_control() && !call.identity().is_local;
+  if (call.path() == rpc::cluster::kInit.path)
+    return is_shut_out ? make_refused_init_call(call) : make_init_call(call, loop_, *formation_);
   if (service_ != nullptr) return service_->open(call);
   // Status needs no login here: a server without data has no users, and its operator must see what it is waiting for.
-  if (call.path() == rpc::cluster::kStatus.path) return api::make_cluster_status_call(call, fetch_status_);
+  if (call.path() == rpc::cluster::kStatus.path && !is_shut_out)
+    return api::make_cluster_status_call(call, fetch_status_);
   return make_not_ready_call(call, formation_->waits_for(), options_.name);
 }
 
 std::unique_ptr<net::HttpHandler> ServerProcess::open_http(const net::HttpRequest& request,
                                                            net::HttpResponder& answer) {
   std::optional<net::HttpResponse> response = guard_request(request, served_cluster());
-  if (!response) response = serve_console(options_, request, service_ && service_->is_access_control_enabled());
+  if (!response) response = serve_console(options_, request, has_access_control());
   if (response) {
     answer.answer(*response);
     return nullptr;
@@ -704,7 +715,7 @@ void ServerProcess::on_http(const net::HttpRequest& request, std::function<void(
   const std::string_view path = std::string_view(request.target).substr(0, request.target.find('?'));
   // Report the server as alive, so that an orchestrator does not restart it while it waits for `conclave init`.
   if (path.starts_with("/livez")) return answer({.body = "ok\n"});
-  if (path == "/v1/cluster/status" && request.method == "POST") {
+  if (path == "/v1/cluster/status" && request.method == "POST" && !refuses_anonymous()) {
     return answer({.content_type = "application/json", .body = api::json_of(view())});
   }
   if (formation_->core().doubt()) {

@@ -34,6 +34,9 @@ conclave_long_tests(oncall.advice oncall.cut_off oncall.full_disk oncall.hanging
 add_test(NAME oncall.unattended COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/unattended_test.py --conclave $<TARGET_FILE:conclave>)
 set_tests_properties(oncall.unattended PROPERTIES TIMEOUT 900 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 conclave_long_tests(oncall.unattended)
+# In a network namespace of its own.
+add_test(NAME oncall.open_ports COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/open_ports_test.py --conclave $<TARGET_FILE:conclave>)
+set_tests_properties(oncall.open_ports PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 # These measure memory, which a sanitizer changes.
 if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
   add_test(NAME oncall.low_space COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/low_space_test.py --conclave $<TARGET_FILE:conclave>)

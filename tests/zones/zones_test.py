@@ -53,7 +53,9 @@ class Zones(unittest.TestCase):
             self.assertEqual([holder.poll() for holder in holders], [None] * len(holders))
 
     def test_a_change_that_puts_a_zone_at_risk_is_warned_of(self):
-        self.assertIn("survives the loss of any one zone", self.regions.run("doctor"))
+        # These servers have no TLS, so `doctor` always has a warning.
+        done = self.regions.machines["client"].conclave("doctor", endpoints=endpoints(*VOTERS))
+        self.assertIn("survives the loss of any one zone", done.stdout)
         done = self.regions.machines["client"].conclave("member", "rm", "n3", endpoints=endpoints("n1", "n2"))
         self.assertIn("after this change, the cluster stops if it loses zone", done.stderr)
         done = self.regions.machines["client"].conclave("doctor", "-o", "json", endpoints=endpoints("n1", "n2"))

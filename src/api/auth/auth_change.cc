@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <optional>
 #include <string>
+#include <type_traits>
 
 #include "access/change.h"
 #include "access/passwords.h"
@@ -117,6 +118,12 @@ class TypedAuthChangeCall final : public AuthChangeCall {
  private:
   void on_request(ByteView message) override {
     if (!parse(message, request_)) return;
+    if (std::is_same_v<Request, pb::AuthDisableRequest> && needs_login()) {
+      return fail(keyspace::GrpcCode::kFailedPrecondition,
+                  "without access control this server would refuse all clients, because it listens beyond loopback "
+                  "and they could not log in. First start the servers with --client-ca, or with --allow-anonymous to "
+                  "let everybody read and write");
+    }
     if constexpr (requires { request_.hashedpassword(); }) {
       if (request_.password().empty() && !request_.hashedpassword().empty())
         return accept_password_hash(request_.hashedpassword());

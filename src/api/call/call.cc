@@ -32,6 +32,25 @@ bool is_etcd_health_check(const Method& method, ByteView message) {
   return message == "\x0a\x06health" && method.path == "/etcdserverpb.KV/Range";
 }
 
+// Health checks pass, and so do the calls by which a client with a password finds out whether it can log in.
+bool must_log_in(Context& context, const net::ServerCall& wire, const Method& method) {
+  return context.options().access.refuses_anonymous && !wire.identity().is_local &&
+         !(method.permission == needs::nothing && method.has(kReadOnly));
+}
+
+// Clients would report UNAUTHENTICATED as a wrong password.
+net::GrpcStatus shut_out_status(const net::ServerCall& wire, const Method& method) {
+  constexpr std::string_view kWhy =
+      "this server listens beyond loopback, where a caller needs a login or a certificate, and its cluster has no "
+      "access control. On the server's machine, run `conclave auth init --endpoints unix:DATA_DIRECTORY/admin`. Or "
+      "start the servers with --client-ca, or with --allow-anonymous to let everybody read and write";
+  if (method.is_native())
+    return status_of(native_error(keyspace::GrpcCode::kPermissionDenied, reason::kPermissionDenied, kWhy));
+  net::GrpcStatus status = status_of(ErrorId::kPermissionDenied);
+  status.message.append(": ").append(kWhy);
+  return net::as_etcd_error(wire, std::move(status));
+}
+
 size_t memory_bytes_of(ByteView message) {
   return sizeof(std::string) + message.size();
 }
@@ -197,6 +216,7 @@ Call::Call(Context& context, net::ServerCall& wire, const Method& method)
       method_(method),
       started_at_(context.now()),
       caller_(context.gate().identify(wire)),
+      needs_login_(must_log_in(context, wire, method)),
       accounting_(context, method),
       share_(wire.answer_share()),
       hold_(share_, [this] { on_drained(); }) {
@@ -331,6 +351,8 @@ void Call::on_half_close() {
 }
 
 access::Check Call::check_access(ByteView message) {
+  // Like any refusal, this one waits for a read round, because a server that catches up may not know the users yet.
+  if (is_shut_out()) return access::Check(context_.keyspace().tables(), nullptr, ErrorId::kUserEmpty).require_user();
   access::Check check = check_caller();
   if (!check.allows_everything()) method_.permission(check, message);
   if (context_.accounts().has_namespaces() && accounting_.is_read()) check_namespace(check, message);
@@ -409,6 +431,7 @@ void Call::admit(ByteView message, const access::Check& check) {
 
 void Call::deny(const access::Check& check) {
   record_denial(check);
+  if (is_open() && is_shut_out()) return finish(shut_out_status(*server_call_, method_));
   on_denied(check.error());
 }
 

@@ -103,6 +103,10 @@ class Call : public net::CallHandler, public Waiter {
   [[nodiscard]] Caller& caller() { return caller_; }
   // Returns whether the caller's user has got a new password, or was signed out or deleted, since it logged in.
   [[nodiscard]] bool is_login_revoked();
+  // Returns whether the caller needs a login, and cannot have one because access control is disabled.
+  [[nodiscard]] bool is_shut_out() { return needs_login_ && !rules().enabled(); }
+  // Returns whether disabling access control would shut this caller out.
+  [[nodiscard]] bool needs_login() const { return needs_login_; }
   // Repeats the access check of the saved request against the current state.
   [[nodiscard]] access::Check recheck_access() {
     return saved_request_ ? check_access(*saved_request_) : check_caller();
@@ -140,6 +144,7 @@ class Call : public net::CallHandler, public Waiter {
   const Method& method_;
   Instant started_at_;
   Caller caller_;
+  const bool needs_login_;
   CallAccounting accounting_;
   net::AnswerShare* const share_;
   net::AnswerHold hold_;

@@ -66,15 +66,17 @@ std::string Context::secure_random_bytes(size_t count) const {
 
 bool Context::update_access_rules(const keyspace::Effects& effects) {
   const uint64_t number = gate_.rules().version();
+  const bool was_enabled = gate_.rules().enabled();
   const bool had_namespaces = accounts_.has_namespaces();
   const bool changed = gate_.on_applied(keyspace(), effects);
   if (changed && (had_namespaces || accounts_.has_namespaces())) recount_watches_soon();
-  notify_if_rules_changed(number);
+  notify_if_rules_changed(number, was_enabled);
   return changed;
 }
 
-void Context::notify_if_rules_changed(uint64_t version_before) {
-  if (gate_.rules().version() == version_before) return;
+void Context::notify_if_rules_changed(uint64_t version_before, bool was_enabled) {
+  const bool shuts_clients_out = options_.access.refuses_anonymous && was_enabled && !gate_.rules().enabled();
+  if (gate_.rules().version() == version_before && !shuts_clients_out) return;
   rules_listeners_.notify([](RulesListener& listener) { listener.on_rules_changed(); });
 }
 
@@ -122,9 +124,10 @@ void Context::before_state_replaced() {
 void Context::on_state_loaded() {
   alarms_.refresh(keyspace());
   const uint64_t number = gate_.rules().version();
+  const bool was_enabled = gate_.rules().enabled();
   gate_.load(keyspace());
   recount_watches_soon();
-  notify_if_rules_changed(number);
+  notify_if_rules_changed(number, was_enabled);
 }
 
 void Context::run_low_priority_work() {

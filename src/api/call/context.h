@@ -121,7 +121,7 @@ class Context {
   }
 
  private:
-  void notify_if_rules_changed(uint64_t version_before);
+  void notify_if_rules_changed(uint64_t version_before, bool was_enabled);
   void recount_watches_soon();
   [[nodiscard]] bool ends_pause(Instant now) const;
 

@@ -49,7 +49,7 @@ void StreamCall::end_when_cut_off() {
 }
 
 void StreamCall::on_rules_changed() {
-  if (!is_login_revoked() && is_still_authorized()) return;
+  if (!is_shut_out() && !is_login_revoked() && is_still_authorized()) return;
   REACHED(access_stream_ended);
   fail(keyspace::ErrorId::kLeaderChanged);
 }

@@ -42,6 +42,8 @@ struct AuditEvent {
 };
 
 struct AccessOptions {
+  // While access control is disabled, only the admin socket is served, apart from health checks and attempts to log in.
+  bool refuses_anonymous = false;
   // Runs `work` (a password hash) on another thread, and then `done` on the event loop unless the service has been
   // destroyed. The service submits one job at a time. If this is null, passwords are hashed on the event loop.
   std::function<void(std::function<void()> work, std::function<void()> done)> run_in_background;

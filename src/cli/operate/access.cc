@@ -323,7 +323,8 @@ class AccessCommands {
     }
     Failure failure = endpoints_.failure_of(answer);
     if (client::is_permission_denied(answer.status)) {
-      failure.hint = "Only a user with the role root may change access control.";
+      failure.hint =
+          "Only a user with the role root may change access control. Every caller on a server's admin socket is root.";
     } else if (failure.reason == reason::kRootMissing) {
       failure.hint = "`conclave auth init` creates root and enables access control.";
     } else if (path == rpc::auth::kInit.path &&
@@ -462,7 +463,7 @@ void add_access(const Command& top) {
   };
   verb("init", "create the user root and enable access control", &AccessCommands::init).new_password();
   verb("enable", "enable access control; the user root must exist", &AccessCommands::enable);
-  verb("disable", "allow everything to everybody; users and roles are kept", &AccessCommands::disable);
+  verb("disable", "stop checking logins and permissions; users and roles are kept", &AccessCommands::disable);
   verb("status", "show whether access control is enabled", &AccessCommands::status).output();
   verb("why", "explain whether a user may do something; exit code 1 if not", &AccessCommands::explain_access)
       .user()

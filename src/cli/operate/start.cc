@@ -318,8 +318,11 @@ void add_options(const Command& verb, StartOptions& options) {
   }
   verb.add_switch(
       "--insecure-plaintext", server.insecure_plaintext,
-      "listen beyond loopback without TLS: anybody who reaches the port may read and write everything unless "
-      "access control is enabled, and passwords are not encrypted");
+      "listen beyond loopback without TLS: anybody who reaches such a port may read and write everything, and "
+      "passwords are not encrypted; access control protects only the client port");
+  verb.add_switch("--allow-anonymous", server.allow_anonymous,
+                  "beyond loopback with TLS, let clients without a certificate read and write everything while access "
+                  "control is disabled");
   add_config_flag(verb);
 }
 

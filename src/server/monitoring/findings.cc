@@ -99,6 +99,7 @@ class Diagnosis {
       check_round_trip(server);
       check_backups(server);
     }
+    check_ports();
     check_client_certificates();
     check_full_disks();
     check_links();
@@ -517,6 +518,34 @@ class Diagnosis {
                                 format_period(left)),
                     remedy);
       }
+    }
+  }
+
+  [[nodiscard]] std::string names_of_servers(bool (v1::ServerCondition::*has_it)() const) const {
+    std::vector<std::string> names;
+    for (const v1::ServerStatus& server : view_.servers()) {
+      if (is_reporting(server) && (server.condition().*has_it)()) names.push_back(server.name());
+    }
+    return fmt::format("{}", fmt::join(names, ", "));
+  }
+
+  void check_ports() {
+    if (const std::string names = names_of_servers(&v1::ServerCondition::is_client_port_open); !names.empty()) {
+      add_finding(kWarning, "client_port_open",
+                  fmt::format("anybody who reaches the client port of {} may read and write everything", names),
+                  "Give the clients logins, and run `conclave auth init`. Or require certificates with --client-ca.");
+    }
+    if (const std::string names = names_of_servers(&v1::ServerCondition::is_peer_port_open); !names.empty()) {
+      add_finding(kWarning, "peer_port_open",
+                  fmt::format("anybody who reaches the peer port of {} may read and write everything", names),
+                  "Give all servers --peer-cert, --peer-key and --peer-ca, and restart them together. Access control "
+                  "does not protect this port.");
+    }
+    if (const std::string names = names_of_servers(&v1::ServerCondition::refuses_all_clients); !names.empty()) {
+      add_finding(kWarning, "clients_refused",
+                  fmt::format("all clients of {} are refused: they need a login, but access control is off", names),
+                  "On a server's machine, run `conclave auth init --endpoints unix:DATA_DIRECTORY/admin`. Or start "
+                  "the servers with --client-ca, or with --allow-anonymous to let everybody read and write.");
     }
   }
 

@@ -93,6 +93,16 @@ std::unique_ptr<net::CallHandler> make_init_call(net::ServerCall& call, net::Loo
   return std::make_unique<InitCall>(call, loop, formation);
 }
 
+std::unique_ptr<net::CallHandler> make_refused_init_call(net::ServerCall& call) {
+  const v1::Error error = api::native_error(
+      keyspace::GrpcCode::kPermissionDenied, reason::kPermissionDenied,
+      "this server listens beyond loopback, where a caller needs a login or a certificate, and it has no users yet. On "
+      "the server's machine, run `conclave init` and then `conclave auth init`, both with `--endpoints "
+      "unix:DATA_DIRECTORY/admin`. Or start the servers with --client-ca, or with --allow-anonymous to let everybody "
+      "read and write");
+  return std::make_unique<DecidedCall>(call, api::status_of(error));
+}
+
 std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, StartupWait waits_for,
                                                       std::string_view server_name) {
   const std::string why = why_not_ready(waits_for, server_name);
