@@ -48,7 +48,8 @@ placement:
   priorityClassName: ""
 
 backups:
-  enabled: false
+  # true or false. Unset, it makes no backups, and refuses an upgrade that would switch them off.
+  enabled: null
   # A duration as the server takes it, such as 30min or 1d.
   every: 1h
   keep: 24

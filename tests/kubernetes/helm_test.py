@@ -246,6 +246,16 @@ class Upgrades(OnControlPlane):
         self.upgrade("image.tag=new")
         self.roll("old", "old", "old")
 
+    def test_forgotten_values_do_not_switch_the_backups_off(self) -> None:
+        self.helm("install", "conclave", CHART, "--set=backups.enabled=true")
+        self.wait_for_pods("conclave", 3)
+        self.report(*SERVERS)
+        upgrade = "upgrade", "conclave", CHART, "--set=image.tag=new", "--dry-run=server"
+        self.assertIn("would switch them off", self.attempt("helm", *upgrade).stderr)
+        self.assertIn("--backup-dir", self.helm(*upgrade, "--reuse-values"))
+        self.assertIn("--backup-dir", self.helm(*upgrade, "--set=extraArgs={--backup-dir=/var/lib/conclave/mine}"))
+        self.assertNotIn("--backup-dir", self.helm(*upgrade, "--set=backups.enabled=false"))
+
     def test_a_missing_or_ending_pod_counts_as_down(self) -> None:
         self.install()
         self.plane.call("PATCH", f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets/conclave", {"spec": {"replicas": 2}})

@@ -32,6 +32,15 @@ lacked, so no template counts on those of restore, repairRevision, platformAssig
 {{- end -}}
 {{- end -}}
 
+{{/* `helm upgrade --set image.tag=NEW` returns all other values to their defaults, and nobody misses a backup until it is needed. */}}
+{{- define "conclave.refuseForgottenBackups" -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "conclave.name" .) | dig "spec" "template" "spec" "containers" list -}}
+{{- $isDecided := or (kindIs "bool" .Values.backups.enabled) (contains "--backup-dir" (toJson .Values.extraArgs)) -}}
+{{- if and (contains "--backup-dir" (toJson $running)) (not $isDecided) -}}
+  {{- fail "the servers make backups, and this upgrade would switch them off. Pass your values again, or add --reuse-values. If you mean it, set backups.enabled=false" -}}
+{{- end -}}
+{{- end -}}
+
 {{/*
 Under the policy Parallel, Kubernetes replaces the highest pod without a look at the lower ones, or at the disruption budget.
 Where the chart is only rendered, `lookup` finds nothing, and nothing is refused.

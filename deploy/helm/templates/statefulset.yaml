@@ -1,6 +1,7 @@
 {{- $name := include "conclave.name" . -}}
 {{- include "conclave.refuseAnotherSize" . -}}
 {{- include "conclave.refuseStrayJobs" . -}}
+{{- include "conclave.refuseForgottenBackups" . -}}
 {{- include "conclave.refuseUnsafeUpgrade" . -}}
 {{- $restore := include "conclave.restoreJobs" . -}}
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
