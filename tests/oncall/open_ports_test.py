@@ -10,7 +10,7 @@ from advice import Advice
 
 from harness import cluster, suite
 from harness.calls import encoded, fetch
-from harness.codes import FALSE, PERMISSION, USAGE
+from harness.codes import FALSE, PERMISSION, UNAVAILABLE, USAGE
 from harness.exposed import ExposedCluster, admin_socket, enter_own_network
 from harness.shell import CONCLAVE, wait_until
 
@@ -53,13 +53,16 @@ class OpenPorts(Advice):
         for path, body in (("/v3/kv/range", KEY), ("/v3/kv/range", KEY | {"serializable": True}), ("/v3/kv/put", KEY),
                            ("/v3/kv/deleterange", KEY), ("/v3/watch", {"create_request": KEY}), ("/v3/maintenance/snapshot", {}),
                            ("/v3/cluster/member/list", {}), ("/v3/auth/user/add", {"name": "root", "password": "mine"}),
-                           ("/v1/cluster/status", {}), ("/v1/session/close", {})):
+                           ("/v1/cluster/status", {}), ("/v1/session/close", {}),
+                           ("/v1/batch", f"/v3/kv/range {json.dumps(KEY)}\n".encode())):
             with self.subTest(path):
                 self.assertIn(CURE, self.as_stranger(server, path, body, limit=10).text)
         for command in (("kv", "get", "db/password"), ("kv", "put", "db/password", "mine"), ("status",), ("auth", "init", *NEW_PASSWORD),
                         ("kv", "get", "db/password", *ROOT_LOGIN)):
             with self.subTest(command):
                 self.assertIn(CURE, self.refusal(*command, code=PERMISSION))
+        # A client takes the end of its session's stream for a passing fault, and tries until its timeout.
+        self.assertIn(CURE, self.refusal("lock", "a", "--timeout", "3s", "--", "true", code=UNAVAILABLE))
         self.assertEqual(self.as_admin(server, "kv", "get", "db/password"), "secret\n")
         for path in "/livez", "/readyz", "/health", "/metrics", "/version":
             self.assertEqual(self.as_stranger(server, path).status, 200, path)
