@@ -12,7 +12,7 @@ import threading
 
 from harness import HOST, cluster, shell, suite
 from harness.calls import call, encoded
-from harness.codes import FALSE, OK, PERMISSION, UNAVAILABLE, USAGE
+from harness.codes import FALSE, OK, PERMISSION, STALE, UNAVAILABLE, USAGE
 from harness.shell import Shell, put_operation, wait_until
 from harness.suite import OPTIONS
 
@@ -290,6 +290,19 @@ class Import(Shell):
         terminal.wait_for("equal: 2 keys and 1 lease")
         self.assertEqual(terminal.wait(), OK)
         self.assert_equal_clusters()
+
+    def test_a_copy_that_lacks_later_writes_fails(self):
+        self.start_etcd()
+        self.start_destination()
+        # These make the copy last for many of the client's writes.
+        for first in range(0, 5000, 100):
+            call(self.source, "/v3/kv/txn", success=[put_operation(f"k{number}", "v") for number in range(first, first + 100)])
+        clients = Clients(lambda _: put(self.source, "busy"))
+        self.addCleanup(clients.stop)
+        said = self.refusal("import", "--from", self.source, code=STALE)
+        self.assertIn("NOT copied", said)
+        self.assertNotIn("--start-over", said)
+        self.assertTrue(has_key(self.destination, "k4999"))
 
     def test_revisions_never_go_back(self):
         self.start_etcd()

@@ -69,7 +69,7 @@ class Three(Historian):
         self.assertIn("`conclave snapshot save FILE`", finding["what_to_do"])
         self.assertNotIn("recover", self.conclave("status", code=UNAVAILABLE))
         self.assertNotIn("revision", self.conclave("kv", "put", "later", "value", "--timeout", "1s", code=None))
-        snapshot = self.save()
+        snapshot = self.save(code=None)  # A quorum may or may not still confirm it.
         self.assertTrue(all(server.running() for server in self.servers))
         self.restore(snapshot, *self.servers)
         self.start(*self.servers)

@@ -49,9 +49,9 @@ class Historian(Operator):
         for server in servers:
             shutil.rmtree(server.data, ignore_errors=True)
 
-    def save(self):
+    def save(self, code=0):
         path = self.cluster.directory / "saved.db"
-        self.conclave("snapshot", "save", str(path))
+        self.conclave("snapshot", "save", str(path), code=code)
         return path
 
     def restore(self, snapshot, *servers):

@@ -5,6 +5,7 @@ snapshot_save_test.py [--conclave BINARY] [unittest's arguments]
 """
 import fcntl
 import gzip
+import json
 import os
 import pty
 import shutil
@@ -13,7 +14,7 @@ import threading
 
 from harness import HOST, cluster, suite
 from harness.calls import fetch
-from harness.codes import FALSE, LOCAL_IO, OK, PERMISSION, UNAVAILABLE, USAGE
+from harness.codes import FALSE, LOCAL_IO, OK, PERMISSION, STALE, UNAVAILABLE, USAGE
 from harness.operator_tools import Operator
 from harness.proxy import Proxy, as_it_comes
 from harness.wait import wait_until
@@ -80,14 +81,18 @@ class Currency(Case):
         other.kill()
 
         spare = self.cluster.directory / "spare.db"
-        self.assertRegex(self.save(spare, [survivor]), r"may be stale: revision 3, last known to be current \w+ ago")
+        self.assertRegex(self.save(spare, [survivor], code=STALE), r"may be stale: revision 3, last known to be current \w+ ago")
+        alone = ("--endpoints", survivor.endpoint, "--timeout", "1s")
+        self.assertEqual(json.loads(self.run_command("snapshot", "save", spare, "-o", "json", *alone, code=STALE).stdout),
+                         {"file": str(spare), "revision": "3", "bytes": str(spare.stat().st_size), "stale": True})
+        self.run_command("snapshot", "verify", "-", input=self.run_command("snapshot", "save", "-", *alone, code=STALE).stdout)
         survivor.stop()
         self.restart(stale)
         self.assertIn("has the higher revision 3", self.save(self.file, [stale], code=UNAVAILABLE))
         self.assertEqual(self.file.read_bytes(), good)
         self.assertEqual(list(self.cluster.directory.glob("*.part")), [])
         spare.write_bytes(good[:-1])
-        self.assertIn("revision 2, of unknown age", self.save(spare, [stale]))
+        self.assertIn("revision 2, of unknown age", self.save(spare, [stale], code=STALE))
         self.assertIn("1 key", self.verify(spare))
 
         # Behind other addresses, the survivors do not find each other. The better one is taken.
@@ -96,7 +101,7 @@ class Currency(Case):
             server.arguments = ["--name", server.name, "--peer-listen", f"{HOST}:{cluster.free_ports(1)[0]}", "--join",
                                 ",".join(f"{each.name}={HOST}:{each.peer_port}" for each in self.servers)]
             self.restart(server)
-        self.assertIn(f"the state of {survivor.endpoint}", self.save(self.file, [stale, survivor]))
+        self.assertIn(f"the state of {survivor.endpoint}", self.save(self.file, [stale, survivor], code=STALE))
         self.assertIn("2 keys", self.verify(self.file))
 
     def test_a_server_that_never_caught_up_gives_none(self):
@@ -168,6 +173,8 @@ class Alone(Case):
 
     def test_pipes(self):
         self.cluster.start()
+        self.assertIs(json.loads(self.run_command("snapshot", "save", self.file, "-o", "json").stdout)["stale"], False)
+        self.run_command("snapshot", "save", "-", "-o", "json", code=USAGE)
         self.run_command("kv", "put", "key", "-", input=b"v" * 1_000_000)
         stream = self.run_command("snapshot", "save", "-").stdout
         self.assertIn(b"standard input is valid: revision 2, 1 key", self.run_command("snapshot", "verify", "-", input=stream).stdout)

@@ -10,7 +10,7 @@ import time
 
 from harness import HOST, cluster, suite
 from harness.calls import fetch
-from harness.codes import LOCAL_IO, UNAVAILABLE
+from harness.codes import LOCAL_IO, STALE, UNAVAILABLE
 from harness.operator_tools import Operator
 from harness.wait import wait_until
 
@@ -92,7 +92,8 @@ class Members(Operator):
         verified = subprocess.run([self.OPTIONS.conclave, "snapshot", "verify", saved], capture_output=True, text=True, timeout=60,
                                   check=True)
         self.assertIn(f"is valid: {put}, ", verified.stdout)
-        self.assertIn(f"no quorum confirms the state of {cut_off.endpoint}", self.conclave("snapshot", "save", f"{saved}.2", at=cut_off))
+        self.assertIn(f"no quorum confirms the state of {cut_off.endpoint}",
+                      self.conclave("snapshot", "save", f"{saved}.2", at=cut_off, code=STALE))
         said = self.conclave("kv", "put", "a", "b", "--timeout", "2s", at=cut_off, code=UNAVAILABLE)
         self.assertIn(f"as {cut_off.name} sees it, 2 of 3 members are down", said)
 

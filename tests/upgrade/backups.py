@@ -85,7 +85,7 @@ def run(options):
             first.binary = binary
             first.start()
             wait_until("the survivor listens", first.listening)
-            expect(new, first, "snapshot", "save", file, says="of unknown age")
+            expect(new, first, "snapshot", "save", file, code=81, says="of unknown age")
             expect(new, None, "snapshot", "verify", file, says="1 key")
         print("an old and a new survivor give what they have", flush=True)
 

@@ -15,6 +15,8 @@ enum ExitCode : int {
   kLost = 76,         // The lock was lost while the command ran.
   kPermission = 77,
   kOutcomeUnknown = 79,  // The request may have been applied.
+  kUnfinished = 80,      // The command succeeded, but its background work had to be ended.
+  kStale = 81,           // The snapshot or import is complete, but may lack the latest writes.
 };
 
 }  // namespace conclave::cli

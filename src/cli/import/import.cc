@@ -172,13 +172,11 @@ Outcome<> Import::copy_and_finish() {
   ASSIGN_OR_RETURN(const size_t keys, compare());
   ASSIGN_OR_RETURN(const int64_t revision, source_revision());
   RETURN_IF_ERROR(finish(keys, copied_revision_));
-  if (revision > copied_revision_) {
-    print_progress(
-        fmt::format("the source has advanced to revision {}, and those changes are NOT copied; --follow "
-                    "copies a source that is in use",
-                    revision));
-  }
-  return {};
+  if (revision <= copied_revision_) return {};
+  // A script would otherwise move the clients to a cluster that lacks their last writes.
+  return failed(kStale,
+                fmt::format("the source has advanced to revision {}, and those changes are NOT copied", revision),
+                "To copy a source that is in use, import into a new cluster with --follow.");
 }
 
 Outcome<> Import::copy_keys() {
@@ -344,7 +342,7 @@ Outcome<> run(const Arguments& arguments) {
   ImportConnection destination({.name = "the destination"}, std::move(*to), nullptr, timeout, console);
   Import job(arguments, source, destination);
   Outcome<> outcome = job.run();
-  if (!outcome && job.has_written()) {
+  if (!outcome && outcome.error().code != kStale && job.has_written()) {
     std::string& hint = outcome.error().hint;
     hint += hint.empty() ? "" : "\n  ";
     hint += "The source is unchanged, and the destination is unfinished. To copy again, add --start-over.";
@@ -353,7 +351,6 @@ Outcome<> run(const Arguments& arguments) {
 }
 
 Outcome<> prepare(const server::EmptyClusterOptions& options) {
-  if (options.data.empty()) return failed(kUsage, "--data is empty");
   const Result<int64_t> revision = server::make_empty_cluster(options);
   if (!revision) {
     return failed(revision.error().code == ErrorCode::kInvalidArgument ? kUsage : kLocalIo, revision.error().message);

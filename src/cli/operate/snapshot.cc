@@ -131,14 +131,15 @@ Outcome<SnapshotSource> download_from_any(Endpoints& endpoints, const std::vecto
   return std::unexpected(first_failure.value_or(Failure{kUnavailable, "no server can be reached", ""}));
 }
 
-// Warns of a snapshot that no quorum has confirmed, and fails if it would replace a newer one.
-Outcome<> admit_unconfirmed(Endpoints& endpoints, size_t endpoint, int64_t revision, const SnapshotOutput& output,
-                            const std::string& file) {
+std::string describe_unconfirmed(Endpoints& endpoints, size_t endpoint, int64_t revision) {
   const std::optional<int64_t> age_ms = state_age_ms(endpoints, endpoint);
-  print_progress(fmt::format(
+  return fmt::format(
       "no quorum confirms the state of {}, so its snapshot may be stale: revision {}, {}",
       endpoints.at(endpoint).text(), revision,
-      age_ms ? fmt::format("last known to be current {} ago", format_short_duration(*age_ms)) : "of unknown age"));
+      age_ms ? fmt::format("last known to be current {} ago", format_short_duration(*age_ms)) : "of unknown age");
+}
+
+Outcome<> check_replaces_nothing_newer(int64_t revision, const SnapshotOutput& output, const std::string& file) {
   ASSIGN_OR_RETURN(const std::optional<int64_t> replaced, output.replaced_revision());
   if (!replaced || *replaced <= revision) return {};
   return std::unexpected(Failure{kUnavailable,
@@ -146,23 +147,39 @@ Outcome<> admit_unconfirmed(Endpoints& endpoints, size_t endpoint, int64_t revis
                                  "To save this server's state all the same, name another file."});
 }
 
+// A stale snapshot is written, because it may be the last copy. The command still fails, so that a cron job on a server
+// that is cut off does not go on to replace its good backups.
 Outcome<> save(const Arguments& arguments) {
+  if (arguments.json && arguments.file == server::kStandardStream)
+    return failed(kUsage, "-o json needs a FILE, because - writes the snapshot to standard output");
   ASSIGN_OR_RETURN(const std::unique_ptr<SnapshotOutput> output, SnapshotOutput::open(arguments.file));
   ASSIGN_OR_RETURN(Endpoints endpoints, open_endpoints(arguments.common));
   ASSIGN_OR_RETURN(const std::vector<SnapshotSource> sources, find_snapshot_sources(endpoints));
   ASSIGN_OR_RETURN(const SnapshotSource source, download_from_any(endpoints, sources, *output));
   ASSIGN_OR_RETURN(const SnapshotOutput::Checked saved, output->check());
   // Behind a load balancer, the snapshot may have come from another server than the confirmation.
-  if (!source.confirmed_revision || saved.revision < *source.confirmed_revision)
-    RETURN_IF_ERROR(admit_unconfirmed(endpoints, source.endpoint, saved.revision, *output, arguments.file));
+  const bool is_stale = !source.confirmed_revision || saved.revision < *source.confirmed_revision;
+  if (is_stale) {
+    print_progress(describe_unconfirmed(endpoints, source.endpoint, saved.revision));
+    RETURN_IF_ERROR(check_replaces_nothing_newer(saved.revision, *output, arguments.file));
+  }
   RETURN_IF_ERROR(output->commit());
   const uint64_t kib = (saved.bytes + 1023) / 1024;
-  if (output->is_file()) {
+  if (arguments.json) {
+    print_json(Json::object({json_bytes("file", arguments.file),
+                             {"revision", json_number(saved.revision)},
+                             {"bytes", json_number(saved.bytes)},
+                             {"stale", is_stale}}));
+  } else if (output->is_file()) {
     fmt::print("saved {} ({} KiB)\n", arguments.file, kib);
   } else {
     print_progress(fmt::format("wrote revision {} to standard output ({} KiB)", saved.revision, kib));
   }
-  return {};
+  if (!is_stale) return {};
+  std::fflush(stdout);
+  return failed(kStale, "the snapshot is complete, but may lack the latest writes",
+                "Keep it if it may be the last copy. For a current one, give all servers as --endpoints, and see "
+                "`conclave status`.");
 }
 
 Outcome<> verify(const Arguments& arguments) {
@@ -203,9 +220,11 @@ void add_snapshot(const Command& top) {
   const Command snapshot = top.add_subcommand("snapshot", "save, verify and restore backups");
   snapshot.require_subcommand();
   const auto arguments = std::make_shared<Arguments>();
-  Command verb = snapshot.add_subcommand("save", "save the state of a running cluster to a file");
+  Command verb = snapshot.add_subcommand(
+      "save", "save the state of a running cluster to a file; exit code 81 if no quorum confirms it");
   add_connection_flags(verb, arguments->common);
   verb.add_required("FILE", arguments->file, "the file to write, or - for standard output");
+  add_output_flag(verb, arguments->json);
   verb.on_run([arguments] { return save(*arguments); });
 
   verb = snapshot.add_subcommand("verify", "verify a snapshot file and summarize its contents");
