@@ -182,14 +182,14 @@ class Keys(Restores):
             self.put(key, b"\0\xfe")
         self.save()
         self.start_cluster()
-        self.assertNotIn("\x1b", self.conclave("kv", "restore", "backup", "", code=USAGE))
-        done = subprocess.run([shell.CONCLAVE, "kv", "restore", "-", "", "--yes", "-o", "json"], capture_output=True, check=True,
+        self.assertNotIn("\x1b", self.conclave("kv", "restore", "backup", "--all", code=USAGE))
+        done = subprocess.run([shell.CONCLAVE, "kv", "restore", "-", "--all", "--yes", "-o", "json"], capture_output=True, check=True,
                               input=(self.directory / "backup").read_bytes(), env=self.environment, timeout=shell.LIMIT)
         result = json.loads(done.stdout)
         self.assertEqual((result["add"], result["leased_in_backup"], result["missing_pools"]), ("4", "1", ["shards"]))
         self.assertIn({"key": item, "kind": "item", "action": "add"}, result["keys"])
         self.assertEqual(self.json("kv", "ls")["count"], "4")
-        self.assertEqual(self.restore(""), {})
+        self.assertEqual(self.restore("--all"), {})
 
     def test_many_keys_and_the_largest_values(self):
         for first in range(0, 20_000, 125):

@@ -15,7 +15,7 @@ class Keys(shell.Shell):
         self.start_cluster()
         self.conclave("kv", "put", "key", "value")
         for answer, code_of_get in ("n", OK), ("y", FALSE):
-            terminal = self.terminal("kv", "del", "", "--prefix")
+            terminal = self.terminal("kv", "del", "--all")
             terminal.wait_for("Delete every key")
             terminal.type(answer + "\n")
             self.assertEqual(terminal.wait() == OK, answer == "y")
@@ -23,11 +23,11 @@ class Keys(shell.Shell):
 
     def test_scripts_and_narrower_deletes_are_not_asked(self):
         self.start_cluster()
-        for arguments in ("k", "--prefix"), ("", "--prefix", "--yes"):
+        for arguments in ("k", "--prefix"), ("--all", "--yes"):
             self.conclave("kv", "put", "key", "value")
             self.assertEqual(self.terminal("kv", "del", *arguments).wait(), OK)
         self.conclave("kv", "put", "key", "value")
-        self.conclave("kv", "del", "", "--prefix")
+        self.conclave("kv", "del", "--all")
 
     def test_the_watch_of_a_quiet_key_survives_a_compaction_and_a_restart(self):
         server, = self.start_cluster().servers

@@ -38,7 +38,7 @@ class Verbs(AccessCli):
             self.assertRegex(self.root("role", "get", "web"), f"read +{keys} *\n")
             self.root("role", "revoke", "web", *keys.split())
         self.root("role", "grant", "web", "read", "", code=64)
-        self.root("role", "grant", "web", "read", "", "--prefix")
+        self.root("role", "grant", "web", "read", "--all")
         self.app("kv", "get", "missing", code=1)
         self.app("bench", "kv", "--for", "1s", code=DENIED)
         self.root("bench", "kv", "--for", "1s")

@@ -36,6 +36,7 @@ struct Arguments {
   int64_t limit = 0;
   uint64_t count = 0;
   bool prefix = false;
+  bool all = false;
   bool serializable = false;
   bool keys_only = false;
   bool skips_confirmation = false;
@@ -65,7 +66,7 @@ Json json_of_key(const mvccpb::KeyValue& kv) {
 template <class Request>
 void set_range(const Arguments& arguments, Request& request) {
   request.set_key(arguments.key);
-  if (!arguments.prefix) return;
+  if (!arguments.prefix && !arguments.all) return;
   if (arguments.key.empty()) request.set_key(std::string(1, '\0'));
   request.set_range_end(end_of_prefix(arguments.key));
 }
@@ -137,11 +138,16 @@ Outcome<> get(const Arguments& arguments) {
 }
 
 Outcome<> del(const Arguments& arguments) {
-  ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments.common));
-  // An unset variable in the shell leaves the prefix empty. Scripts are not asked, because they could not answer.
-  if (arguments.prefix && arguments.key.empty() && !arguments.skips_confirmation && can_ask_for_confirmation()) {
-    RETURN_IF_ERROR(ask_for_confirmation("Delete every key of the cluster, with all locks and tasks?"));
+  if (arguments.key.empty() && !arguments.all) {
+    return failed(kUsage, "KEY is missing or empty, as an unset variable would be",
+                  "Nothing was deleted. To delete every key: conclave kv del --all");
   }
+  ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments.common));
+  if (arguments.all && !arguments.skips_confirmation && can_ask_for_confirmation())
+    RETURN_IF_ERROR(ask_for_confirmation("Delete every key of the cluster, with all locks and tasks?"));
+  // This is what "$UNSET/" gives, and in many clusters every key begins with a slash.
+  if (arguments.prefix && arguments.key == "/" && !arguments.skips_confirmation)
+    RETURN_IF_ERROR(ask_for_confirmation("Delete every key that begins with /?"));
   etcdserverpb::DeleteRangeRequest request;
   set_range(arguments, request);
   ASSIGN_OR_RETURN(const auto answer, endpoints.write(rpc::etcd::kv::kDeleteRange, request));
@@ -254,9 +260,12 @@ void add_kv(const Command& top) {
   });
 
   const Command deleting = verb("del", "delete keys; exit code 1 if there were none", {"table", "json", "value"});
-  deleting.add_required("KEY", arguments->key, "");
+  deleting.add_string("KEY", "TEXT", arguments->key, "required without --all");
   deleting.add_switch("--prefix", arguments->prefix, "all keys that begin with KEY");
-  deleting.add_switch("--yes", arguments->skips_confirmation, "do not ask in a terminal before deleting every key");
+  deleting.add_switch("--all", arguments->all, "every key of the cluster, with all locks and tasks");
+  deleting.forbid_together("--all", "KEY");
+  deleting.add_switch("--yes", arguments->skips_confirmation,
+                      "do not ask before --all in a terminal, or before the prefix /");
   deleting.on_run([arguments] { return del(*arguments); });
   add_kv_restore(kv);
 

@@ -40,6 +40,8 @@ struct Arguments {
   bool prefix = false;
   bool exact = false;
   bool from_key = false;
+  bool all = false;
+  bool takes_keys = false;
   bool no_password = false;
   bool json = false;
 };
@@ -51,7 +53,7 @@ struct KeyRangeArgument {
 
 KeyRangeArgument key_range_of(const Arguments& arguments) {
   const std::string key = arguments.key.empty() ? std::string(kZeroKey) : arguments.key;
-  if (arguments.from_key) return {key, std::string(kZeroKey)};
+  if (arguments.from_key || arguments.all) return {key, std::string(kZeroKey)};
   if (!arguments.range_end.empty()) return {key, arguments.range_end};
   if (arguments.prefix || (key.ends_with('/') && !arguments.exact)) return {key, end_of_prefix(arguments.key)};
   return {key, ""};
@@ -61,7 +63,7 @@ KeyRangeArgument key_range_of(const Arguments& arguments) {
 std::string key_range_text(const KeyRangeArgument& keys) {
   const std::string key = keys.key.empty() || keys.key == kZeroKey ? "''" : keys.key;
   if (keys.end.empty()) return key.ends_with('/') ? key + " --exact" : key;
-  if (keys.end == kZeroKey) return key + (key == "''" ? " --prefix" : " --from-key");
+  if (keys.end == kZeroKey) return key == "''" ? "--all" : key + " --from-key";
   if (keys.end == end_of_prefix(keys.key)) return key.ends_with('/') ? key : key + " --prefix";
   return fmt::format("{} --range-end {}", key, keys.end);
 }
@@ -399,6 +401,10 @@ class SubcommandBuilder {
       : verb_(parent.add_subcommand(name, text)) {
     add_connection_flags(verb_, arguments_->common);
     verb_.on_run([arguments = arguments_, run]() -> Outcome<> {
+      if (arguments->takes_keys && arguments->key.empty() && !arguments->all) {
+        return failed(kUsage, "KEY is missing or empty, as an unset variable would be",
+                      "To name every key, pass --all instead of KEY.");
+      }
       ASSIGN_OR_RETURN(Endpoints endpoints, open_endpoints(arguments->common));
       return (AccessCommands(*arguments, endpoints).*run)();
     });
@@ -426,11 +432,10 @@ class SubcommandBuilder {
     verb_.forbid_together("--from-key", "--prefix");
     for (const char* other : {"--prefix", "--from-key"}) verb_.forbid_together("--range-end", other);
     for (const char* other : {"--prefix", "--from-key", "--range-end"}) verb_.forbid_together("--exact", other);
-    verb_.add_required("KEY", arguments_->key, "one key; with a slash at the end, everything below it");
-    verb_.add_check("KEY", [verb = verb_](const std::string& key) {
-      const bool is_range = verb.is_given("--prefix") || verb.is_given("--from-key") || verb.is_given("--range-end");
-      return std::string(key.empty() && !is_range ? "it is empty; '' --prefix means all keys" : "");
-    });
+    verb_.add_string("KEY", "TEXT", arguments_->key, "one key; with a slash at the end, everything below it");
+    verb_.add_switch("--all", arguments_->all, "every key of the cluster, instead of KEY");
+    for (const char* other : {"KEY", "--range-end", "--exact"}) verb_.forbid_together("--all", other);
+    arguments_->takes_keys = true;
     return *this;
   }
   SubcommandBuilder& new_password() {

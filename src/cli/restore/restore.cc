@@ -25,6 +25,7 @@ struct KvRestoreArguments {
   ConnectionFlags common;
   std::string file;
   RestoreChoices choices;
+  bool all = false;
   bool skips_confirmation = false;
   bool json = false;
 };
@@ -123,6 +124,10 @@ Outcome<> check_nothing_is_missing(const RestorePlan& plan) {
 }
 
 Outcome<> restore_keys(const KvRestoreArguments& arguments) {
+  if (arguments.choices.prefix.empty() && !arguments.all) {
+    return failed(kUsage, "PREFIX is missing or empty, as an unset variable would be",
+                  "Nothing was changed. To restore every key: conclave kv restore FILE --all");
+  }
   ASSIGN_OR_RETURN(Endpoints endpoints, open_endpoints(arguments.common));
   const Result<server::SavedKeys> saved = server::read_saved_keys(arguments.file, arguments.choices.prefix);
   if (!saved) return failed(saved.error().code == ErrorCode::kIo ? kLocalIo : kNegativeResult, saved.error().message);
@@ -168,7 +173,9 @@ void add_kv_restore(const Command& kv) {
       "bring keys back from a backup, after showing what would change; exit code 1 if some cannot come back");
   add_connection_flags(command, arguments->common);
   command.add_required("FILE", arguments->file, "a file of `conclave snapshot save`; -: read from standard input");
-  command.add_required("PREFIX", arguments->choices.prefix, "restore the keys that begin with this; '' means all");
+  command.add_string("PREFIX", "TEXT", arguments->choices.prefix, "restore the keys that begin with this");
+  command.add_switch("--all", arguments->all, "restore every key, instead of those of a PREFIX");
+  command.forbid_together("--all", "PREFIX");
   command.add_switch("--overwrite", arguments->choices.overwrites, "also replace values that differ from the backup's");
   command.add_switch("--tasks", arguments->choices.includes_tasks,
                      "also restore tasks, dead letters and once-per records, and pause their queues");
