@@ -4,7 +4,7 @@ conclave_library(conclave_cli
     framework/config.cc framework/confirmation.cc framework/durations.cc process/keeper.cc process/output_tap.cc
     framework/event_waiter.cc framework/failure.cc framework/files.cc framework/password.cc help/help_texts.cc output/json.cc
     output/table.cc process/guardian.cc process/process_table.cc process/supervisor.cc
-    framework/command_line.cc framework/segment_flag.cc
+    framework/command_line.cc framework/segment_flag.cc framework/argument_check.cc
   DEPENDS conclave_base conclave_client conclave_env conclave_json conclave_net conclave_proto conclave_text CLI11::CLI11 Threads::Threads
   LIGHTLY_OPTIMISED)
 # The load generator is fully optimised, because its speed is part of what it measures.

@@ -95,7 +95,7 @@ class Elect(Shell):
         self.conclave("elections", "api", code=FALSE)
 
     def test_mistakes(self):
-        self.assertIn("election's name is empty", self.refusal("elect", "", code=USAGE))
+        self.assertIn("NAME is empty", self.refusal("elect", "", code=USAGE))
         self.assertIn("after two dashes", self.refusal("elect", "api", "./serve", code=USAGE))
         self.refusal("elect", "api", "--ttl", "1s", code=USAGE)
         self.assertIn("64 KiB", self.refusal("elect", "api", "--value", "x" * 70_000, code=USAGE))

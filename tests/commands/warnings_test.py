@@ -58,15 +58,6 @@ class Warnings(shell.Shell):
         self.assertIn("`conclave role delete a`", self.said("namespace", "delete", "a"))
         self.conclave("role", "delete", "a")
 
-    def test_a_name_that_ends_in_a_carriage_return(self):
-        self.start_cluster()
-        for words in ("lock", "job\r", "--", "true"), ("queue", "put", "job\r", "task"), ("queue", "put", "q", "task", "--task", "job\r"):
-            self.assertEqual(self.said(*words).count("'job\\x0d' ends in a carriage return"), 1, words)
-        self.assertEqual(self.said("kv", "put", "key", "a value\r"), "")
-        self.conclave("kv", "put", "key\r", "used as given")
-        self.assertIn("used as given", self.conclave("kv", "get", "key\r"))
-        self.assertIn("a value", self.conclave("kv", "get", "key"))
-
     def test_going_down_to_one_voter(self):
         servers = self.start_cluster(3)
         leader = servers.leader()

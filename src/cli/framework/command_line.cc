@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 #include <CLI/CLI.hpp>
 
+#include "cli/framework/argument_check.h"
 #include "text/quantities.h"
 
 namespace conclave::cli {
@@ -71,21 +72,12 @@ FlagState state_of(const CLI::Option& option) {
           .is_switch = option.get_expected_max() == 0};
 }
 
-// A script or a list that was saved on Windows leaves a carriage return at the end of its names. Each then silently
-// stands for another lock or queue than on other machines. It is still used as given, since that one may be in use.
-void warn_of_carriage_returns(const CLI::App& app) {
-  constexpr std::string_view kNotNames[] = {"VALUE",    "CMD",     "COMMAND", "EXPRESSION", "--value",   "--note",
-                                            "--reason", "--error", "--check", "--put",      "--if-value"};
+Outcome<> check_arguments(const CLI::App& app) {
+  const std::string path = path_of(app);
   for (const CLI::Option* option : app.get_options()) {
-    if (std::ranges::count(kNotNames, option->get_name()) > 0) continue;
-    for (const std::string& value : option->results()) {
-      if (!value.ends_with('\r')) continue;
-      print_progress(
-          fmt::format("warning: '{}' ends in a carriage return, and so is another name than '{}': its "
-                      "script or list probably has Windows line ends (CRLF)",
-                      value, value.substr(0, value.find_last_not_of('\r') + 1)));
-    }
+    for (const std::string& value : option->results()) RETURN_IF_ERROR(check_argument(path, option->get_name(), value));
   }
+  return {};
 }
 
 }  // namespace
@@ -109,8 +101,8 @@ void Command::set_footer(const std::string& text) const {
 void Command::on_run(std::function<Outcome<>()> run) const {
   app_->callback([app = app_, exit_code = exit_code_, run = std::move(run)] {
     if (!app->get_subcommands().empty()) return;
-    warn_of_carriage_returns(*app);
-    *exit_code = exit_code_of(run());
+    const Outcome<> checked = check_arguments(*app);
+    *exit_code = exit_code_of(checked ? run() : checked);
   });
 }
 
