@@ -58,7 +58,7 @@ class Help(Shell):
         self.environment.update(LC_ALL="C.UTF-8", MANROFFSEQ="", MANWIDTH="80")
         # This is the call that lintian makes.
         self.assertEqual(self.run_command("man", "--warnings", "-E", "UTF-8", "-l", "-Tutf8", "-Z", "conclave.1").stderr, "")
-        self.assertIn("conclave lock nightly --try -E 0 -- ./report.sh", self.run_command("man", "-l", "conclave.1").stdout)
+        self.assertIn("conclave lock report --once-per 1h -- ./report.sh", self.run_command("man", "-l", "conclave.1").stdout)
 
 
 class Completion(Shell):
