@@ -4,7 +4,7 @@ conclave_library(conclave_cli
     framework/config.cc framework/confirmation.cc framework/durations.cc process/keeper.cc process/output_tap.cc
     framework/event_waiter.cc framework/failure.cc framework/files.cc framework/password.cc help/help_texts.cc output/json.cc
     output/table.cc process/guardian.cc process/process_table.cc process/supervisor.cc
-    framework/command_line.cc framework/segment_flag.cc framework/argument_check.cc
+    framework/command_line.cc framework/segment_flag.cc framework/argument_check.cc process/leftovers.cc
   DEPENDS conclave_base conclave_client conclave_env conclave_json conclave_net conclave_proto conclave_text CLI11::CLI11 Threads::Threads
   LIGHTLY_OPTIMISED)
 # The load generator is fully optimised, because its speed is part of what it measures.
@@ -41,6 +41,7 @@ conclave_library(conclave_commands
     operate/may_stop.cc operate/zone_rules.cc operate/schedule_warnings.cc calls/retrying_caller.cc
     coordinate/schedule.cc coordinate/schedule_report.cc
     history/history.cc history/history_output.cc history/local_zone.cc history/typed_times.cc
+    coordinate/background_work.cc
   DEPENDS conclave_calendar conclave_cli conclave_diagnosis conclave_mover conclave_server conclave_timeline_proto conclave_wal ZLIB::ZLIB
   LIGHTLY_OPTIMISED
   PRIVATE_NAMES Arguments kRetryDelay print_table)

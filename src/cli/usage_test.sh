@@ -76,6 +76,7 @@ suggests() {
 suggests "did you mean 'status'?" stauts
 suggests "flags after --" lock l sh -c 'echo hi'
 suggests "a flag of the command was read as" lock l --endpoints 127.0.0.1:1 echo --timeout 1s there
+expect 64 lock l --endpoints 127.0.0.1:1 echo --timeout 1s there
 suggests "must not be negative" kv get k --limit -1
 suggests "did you mean 'kv get'?" get k
 suggests "unknown command 'member list': did you mean 'member ls'?" member list
@@ -224,7 +225,7 @@ fi
 code=0
 "$conclave" kv get k --endpoints "$endpoint" > /dev/full 2> /dev/null || code=$?
 [ $code = 74 ] || { echo "usage_test: kv get onto a full disk: $code" >&2; exit 1; }
-expect 0 kv del '' --prefix --endpoints "$endpoint"
+expect 0 kv del --all --endpoints "$endpoint"
 expect 1 kv get '' --prefix --endpoints "$endpoint"
 # Flags also override the TLS variables.
 "$conclave" start --data "$work/secure" --client-listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 --client-cert "$work/tls/server-n1.pem" \

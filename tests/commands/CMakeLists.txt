@@ -1,5 +1,5 @@
 # The command line, typed as a user types it, against real servers.
-foreach(part help dev kv nouns elect doctor teams words units connections warnings slips)
+foreach(part help dev kv nouns elect doctor teams words units connections warnings background slips)
   add_test(NAME commands.${part}
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/${part}_test.py --conclave $<TARGET_FILE:conclave>)
   set_tests_properties(commands.${part} PROPERTIES TIMEOUT 600 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)

@@ -65,16 +65,17 @@ class Values(Workers):
                         self.assertEqual(self.file(f"{channel}-{key}"), b"unset" if channel == "none" else value)
         self.assertIn("--value", self.conclave("queues", "env", "-o", "json"), "the task's error names the flag")
 
-    def test_an_item_gets_its_whole_value_or_a_warning(self):
+    def test_an_item_gets_its_whole_value_or_is_not_started(self):
         for channel in SAVE:
             self.conclave("pool", "create", channel)
             worker = self.start_saving(["pool", "serve"], channel, channel, then="exec sleep 600")
             for key, value in VALUES.items():
                 with self.subTest(channel=channel, value=key):
-                    is_unfit = channel == "env" and key in UNFIT
-                    self.assertEqual(self.file(f"{channel}-{key}"), b"unset" if is_unfit or channel == "none" else value)
-                    self.assertEqual(f"'{key}' runs without a value" in worker.output(), is_unfit)
-            self.assertEqual("--value" in worker.output(), channel == "env")
+                    if channel == "env" and key in UNFIT:
+                        self.assertRegex(worker.wait_for(f"'{key}' cannot be started"), f"{key}' cannot be started: .* --value ")
+                        self.assertFalse((self.directory / f"env-{key}").exists())
+                    else:
+                        self.assertEqual(self.file(f"{channel}-{key}"), b"unset" if channel == "none" else value)
 
     def test_take_prints_a_large_value(self):
         self.put("q/a", VALUES["large"])
@@ -106,10 +107,11 @@ class Exits(Workers):
 
     def test_a_task_is_done_once_its_daemon_has_been_ended(self):
         self.put("q/a")
-        worker = self.start("queue", "work", "q", "--", "sh", "-c", "trap '' TERM; setsid sleep 600 & echo $! >pid")
+        worker = self.start("queue", "work", "q", "--", "sh", "-c", "trap '' TERM; setsid sleep 600 >/dev/null & echo $! >pid")
         wait_until("the task is done", lambda: not self.exists("q/a"))
+        self.assertFalse(self.exists("q.dead/a"))
         self.assertFalse(is_alive(int(self.file("pid"))))
-        self.assertIn("left processes behind", worker.output())
+        self.assertIn("left detached processes behind", worker.output())
 
     def test_work_under_setsid_runs_to_its_end(self):
         self.put("q/a")

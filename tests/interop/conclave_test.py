@@ -23,7 +23,7 @@ from harness.wait import wait_until
 
 LIMIT = suite.LIMIT
 
-NOT_FOUND, USAGE, UNAVAILABLE, NOT_ACQUIRED, LOST = 1, 64, 69, 75, 76
+NOT_FOUND, USAGE, UNAVAILABLE, NOT_ACQUIRED, LOST, UNFINISHED = 1, 64, 69, 75, 76, 80
 
 
 def alive(pid):
@@ -181,7 +181,7 @@ class Locks(conclave_cli.Cli):
 
     def test_what_the_command_left_ends_before_the_release(self):
         lock = self.start("lock", self.prefix, "--", "sh", "-c", f"sleep 1000 > /dev/null 2>&1 & echo $! > {self.file('pid')}")
-        self.assertEqual(lock.wait(timeout=LIMIT), 0)
+        self.assertEqual(lock.wait(timeout=LIMIT), UNFINISHED)
         self.assertFalse(alive(int(self.wait_file("pid"))))
 
     def test_killed_wrapper_takes_the_command_along(self):

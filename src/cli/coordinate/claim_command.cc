@@ -21,6 +21,7 @@
 #include "base/bytes.h"
 #include "base/release_notice.h"
 #include "cli/calls/with_client.h"
+#include "cli/coordinate/background_work.h"
 #include "cli/coordinate/once_per.h"
 #include "cli/framework/durations.h"
 #include "cli/framework/event_waiter.h"
@@ -123,7 +124,7 @@ class ClaimCommand {
     const std::stop_callback lost(hold.stop_token(), [this] { waiter_.notify(); });
     const int code = arguments_.command.empty() ? hold_until_stopped(hold)
                      : once_per_                ? run_if_due(hold)
-                                                : run_command(hold);
+                                                : exit_code_of_run(run_command(hold));
     // If the command was killed along with its guardian process, its last requests may still reach other systems. The
     // lock delay protects the next holder from those, but a release would skip it. So let the session expire instead.
     if (has_guardian_died() && arguments_.lock_delay > Duration::zero()) std::_Exit(code);
@@ -165,7 +166,8 @@ class ClaimCommand {
   std::expected<Claim, Failure> acquire();
   std::expected<void, Failure> wait_for_renewal(const client::Held& hold);
   int hold_until_stopped(const client::Held& hold);
-  int run_command(const client::Held& hold);
+  CommandEnd run_command(const client::Held& hold);
+  int exit_code_of_run(const CommandEnd& end);
   Outcome<> pause_until(Instant give_up_at, const client::Error& error);
   int run_if_due(const client::Held& hold);
   [[nodiscard]] bool has_other_key_in_line();
@@ -345,7 +347,7 @@ int ClaimCommand::hold_until_stopped(const client::Held& hold) {
   return report({kLost, fmt::format("'{}' is lost", arguments_.name), ""});
 }
 
-int ClaimCommand::run_command(const client::Held& hold) {
+CommandEnd ClaimCommand::run_command(const client::Held& hold) {
   const std::string& name = arguments_.name;
   Supervisor supervisor(
       waiter_,
@@ -356,7 +358,8 @@ int ClaimCommand::run_command(const client::Held& hold) {
                              fmt::format("CONCLAVE_SESSION={:x}", static_cast<uint64_t>(session_->id())),
                              fmt::format("CONCLAVE_DEADLINE_MS={}", to_nanoseconds(deadline_of(hold)) / 1'000'000),
                              once_per_ ? once_per_->variable() : "CONCLAVE_PERIOD_MS"},
-             .is_foreground = true});
+             .is_foreground = true,
+             .leaves_only_helpers = arguments_.leaves_only_helpers});
   SupervisorEvents events;
   while (events.ended.empty()) {
     if (hold.stop_token().stop_requested()) supervisor.evict(name, "is lost");
@@ -365,10 +368,14 @@ int ClaimCommand::run_command(const client::Held& hold) {
     if (is_termination_signal(events.signal)) got_termination_signal_ = true;
     if (events.signal != 0) supervisor.signal(name, events.signal);
   }
-  const CommandEnd& end = events.ended.front();
+  return events.ended.front();
+}
+
+int ClaimCommand::exit_code_of_run(const CommandEnd& end) {
   if (!end.start_error.empty()) return report({static_cast<ExitCode>(end.code), end.start_error, ""});
   was_lost_ = end.was_evicted;
-  return was_lost_ ? report({kLost, fmt::format("'{}' was lost", name), ""}) : end.code;
+  return was_lost_ ? report({kLost, fmt::format("'{}' was lost", arguments_.name), ""})
+                   : exit_code_with_background_work(end);
 }
 
 // Waits a moment after `error`. Fails if it is too late for another attempt, or if a signal arrives.
@@ -388,12 +395,19 @@ int ClaimCommand::run_if_due(const client::Held& hold) {
   };
   if (const auto due = once_per_->check_due(true, pause); !due) return exit_code_of(due);
   if (const auto fresh = wait_for_renewal(hold); !fresh) return exit_code_of(fresh);
-  if (const int code = run_command(hold); code != kOk) return code;
-  give_up_at = kNever;  // The record is worth waiting for as long as the lock may be held.
+  const CommandEnd end = run_command(hold);
+  const int code = exit_code_of_run(end);
+  if (end.code != kOk || was_lost_) return code;
   // Many programs exit with 0 on SIGTERM without having finished.
-  if (!got_termination_signal_) return exit_code_of(once_per_->record_success(hold, pause));
-  print_progress("the command was told to stop, so its run does not count as a success");
-  return kOk;
+  if (end.was_told_to_stop) {
+    print_progress("the command was told to stop, so its run does not count as a success");
+    return kOk;
+  }
+  give_up_at = kNever;  // The record is worth waiting for as long as the lock may be held.
+  // The period counts even if background work was ended, because another run would repeat what this one has finished.
+  if (const auto recorded = once_per_->record_success(hold, pause); !recorded) return exit_code_of(recorded);
+  if (code != kOk) print_progress("the rest of the command has succeeded, so it does not run again in this period");
+  return code;
 }
 
 bool ClaimCommand::has_other_key_in_line() {
@@ -432,9 +446,6 @@ void ClaimCommand::release(Claim& claim) {
 Outcome<> run_claim_command(const ClaimArguments& arguments) {
   StopTimes times = StopTimes::for_ttl(arguments.ttl);
   if (arguments.grace >= Duration::zero()) times.grace = arguments.grace;
-  if (arguments.name.empty()) {
-    return failed(kUsage, fmt::format("the {}'s name is empty", arguments.candidacy ? "election" : "lock"));
-  }
   if (!is_utf8(arguments.name)) return failed(kUsage, "names must be valid UTF-8");
   if (arguments.candidacy && arguments.candidacy->value.size() > kValueBytesMax) {
     return failed(kUsage, "--value must be at most 64 KiB");

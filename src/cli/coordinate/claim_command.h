@@ -26,6 +26,7 @@ struct ClaimArguments {
   Duration grace{-1};  // negative selects the default
   int not_acquired_code = kNotAcquired;
   std::vector<std::string> command;
+  bool leaves_only_helpers = false;
   std::optional<Candidacy> candidacy;  // set for an election
   // The remaining fields apply only to locks.
   Duration lock_delay{0};

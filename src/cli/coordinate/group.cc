@@ -12,6 +12,7 @@
 
 #include "base/bytes.h"
 #include "cli/calls/with_client.h"
+#include "cli/coordinate/background_work.h"
 #include "cli/coordinate/group_join.h"
 #include "cli/framework/commands.h"
 #include "cli/framework/common.h"
@@ -178,6 +179,7 @@ void add_join(const Command& group, std::vector<std::string> after_dashes) {
                   "a health check for the shell; the member leaves while it fails");
   add_duration_flag(join, "--check-every", arguments->check_interval,
                     "the interval and the timeout of the check (default 2s)");
+  add_background_helpers_flag(join, arguments->leaves_only_helpers);
   join.add_string_list("CMD", arguments->command,
                        "after --: the command; without one, until a signal or the end of standard input");
   join.on_run([arguments, command = std::move(after_dashes)] {

@@ -15,6 +15,7 @@
 
 #include "base/bytes.h"
 #include "cli/calls/with_client.h"
+#include "cli/coordinate/background_work.h"
 #include "cli/framework/event_waiter.h"
 #include "cli/process/guardian.h"
 #include "cli/process/supervisor.h"
@@ -54,8 +55,10 @@ class HealthCheck {
       next_check_at_ = kNever;
       return set_result(128 + SIGKILL);
     }
-    supervisor_.start(
-        kCheck, {.arguments = {"/bin/sh", "-c", arguments_.check}, .has_null_streams = true, .leftover_grace = {}});
+    supervisor_.start(kCheck, {.arguments = {"/bin/sh", "-c", arguments_.check},
+                               .has_null_streams = true,
+                               .leaves_only_helpers = true,
+                               .leftover_grace = {}});
     next_check_at_ = boot_clock_now() + arguments_.check_interval;
   }
 
@@ -95,7 +98,8 @@ class JoinCommand {
       supervisor_.start(kCommand, {.arguments = arguments_.command,
                                    .environment = {fmt::format("CONCLAVE_GROUP={}", arguments_.group),
                                                    fmt::format("CONCLAVE_MEMBER={}", arguments_.member)},
-                                   .is_foreground = true});
+                                   .is_foreground = true,
+                                   .leaves_only_helpers = arguments_.leaves_only_helpers});
     }
     std::optional<int> code;
     for (Instant until{}; !code;) {
@@ -122,11 +126,14 @@ class JoinCommand {
       if (end.name == kCheck) {
         health_check_.on_end(end);
       } else {
-        return end.start_error.empty() ? end.code : report({static_cast<ExitCode>(end.code), end.start_error, ""});
+        return end.start_error.empty() ? exit_code_with_background_work(end)
+                                       : report({static_cast<ExitCode>(end.code), end.start_error, ""});
       }
     }
-    if (is_termination_signal(events.signal) || events.stdin_ended) {
-      // Leave the group before stopping the command, so that no new clients are sent to it.
+    const bool has_exited = has_command_ && supervisor_.has_exited(kCommand);
+    if (is_termination_signal(events.signal) || events.stdin_ended || has_exited) {
+      // Leave the group before stopping the command or waiting for its background work, so that no new clients are sent
+      // to it.
       has_left_permanently_ = true;
       leave();
       if (!has_command_) return kOk;
@@ -269,7 +276,7 @@ class JoinCommand {
   bool has_reported_waiting_ = false;
   std::string failure_;
   std::optional<client::Error> refusal_;
-  Supervisor supervisor_{waiter_, {.guardian = guardian_}};
+  Supervisor supervisor_{waiter_, {.guardian = guardian_, .times = StopTimes::for_ttl(arguments_.ttl)}};
   HealthCheck health_check_{arguments_, supervisor_};
 };
 

@@ -19,6 +19,7 @@ struct JoinArguments {
   std::string check;
   Duration check_interval = std::chrono::seconds(2);
   std::vector<std::string> command;
+  bool leaves_only_helpers = false;
 };
 
 // Call it before starting any thread.

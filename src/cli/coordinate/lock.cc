@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/holder_limit.h"
+#include "cli/coordinate/background_work.h"
 #include "cli/coordinate/claim_command.h"
 #include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
@@ -26,7 +27,8 @@ struct Arguments {
 void add_grace_flag(const Command& verb, Duration& grace) {
   add_duration_flag(
       verb, "--grace", grace,
-      "how long before the lease expires the command gets SIGTERM (default 5s, scaled for a very short or long --ttl)");
+      "how long the command has between SIGTERM and SIGKILL, and how long its background work has to finish "
+      "(default 5s, scaled for a very short or long --ttl)");
 }
 
 }  // namespace
@@ -51,6 +53,7 @@ void add_lock(const Command& top, std::vector<std::string> after_dashes, std::ve
   verb.forbid_together("--once-per", "--shared");
   verb.forbid_together("--once-per", "--at-once");
   add_grace_flag(verb, claim.grace);
+  add_background_helpers_flag(verb, claim.leaves_only_helpers);
   add_duration_flag(verb, "--lock-delay", claim.lock_delay,
                     "keep the lock unavailable for this long if the holder's session expires (default 0s)");
   verb.add_string("--note", "TEXT", claim.note, "tells operators why the lock is held");
@@ -60,12 +63,12 @@ void add_lock(const Command& top, std::vector<std::string> after_dashes, std::ve
       "after --: the command, with CONCLAVE_TOKEN, CONCLAVE_RESOURCE, CONCLAVE_SESSION and "
       "CONCLAVE_DEADLINE_MS (CLOCK_BOOTTIME) in its environment; without one, the token is printed and "
       "the lock held until a signal or the end of standard input, where that is a pipe or terminal");
-  verb.on_run([arguments, command = std::move(after_dashes), words = std::move(before_dashes)] {
+  verb.on_run([arguments, command = std::move(after_dashes), words = std::move(before_dashes)]() -> Outcome<> {
     ClaimArguments lock = arguments->claim;
-    // Without "--", a flag meant for the child command may be parsed as a flag of `conclave lock`. Only warn about
-    // that, because existing scripts may rely on it.
+    // Without "--", a flag meant for the child command may be parsed as a flag of `conclave lock`. The command
+    // would then run without it.
     if (!lock.command.empty() && std::ranges::search(words, lock.command).empty()) {
-      print_progress("a flag of the command was read as a flag of `conclave lock`: put -- before the command");
+      return failed(kUsage, "a flag of the command was read as a flag of `conclave lock`: put -- before the command");
     }
     lock.command.insert(lock.command.end(), command.begin(), command.end());
     lock.at_once = static_cast<uint32_t>(arguments->at_once);
@@ -93,6 +96,7 @@ void add_elect(const Command& top, std::vector<std::string> after_dashes) {
   add_time_limit_flag(verb, "--wait", claim.wait, Duration(-1),
                       "give up after this time, with exit code 75 (default: never)");
   add_grace_flag(verb, claim.grace);
+  add_background_helpers_flag(verb, claim.leaves_only_helpers);
   verb.add_string_list(
       "CMD", claim.command,
       "after --: the command, with the same environment as under `conclave lock`; without one, the token "

@@ -13,6 +13,7 @@
 #include "base/bytes.h"
 #include "cli/calls/cluster_queries.h"
 #include "cli/calls/with_client.h"
+#include "cli/coordinate/background_work.h"
 #include "cli/coordinate/list_commands.h"
 #include "cli/coordinate/pool_serve.h"
 #include "cli/coordinate/worker_troubles.h"
@@ -332,6 +333,7 @@ void add_serve(const Command& pool, std::vector<std::string> after_dashes) {
                    "when an item's key is written again: do nothing, restart its command with the new value, or send "
                    "it SIGHUP (default ignore)");
   add_value_flag(serve, worker.value);
+  add_background_helpers_flag(serve, worker.leaves_only_helpers);
   serve.add_string_list(
       "CMD", worker.command,
       "after --: the command, with CONCLAVE_ITEM, CONCLAVE_TOKEN and CONCLAVE_VALUE in its environment; "

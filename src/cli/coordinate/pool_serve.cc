@@ -10,6 +10,7 @@
 
 #include "base/bytes.h"
 #include "cli/calls/with_client.h"
+#include "cli/coordinate/background_work.h"
 #include "cli/coordinate/key_reader.h"
 #include "conclave/reasons.h"
 #include "text/plural.h"
@@ -152,16 +153,20 @@ class PoolServer {
     }
     Invocation invocation{.arguments = arguments_.worker.command,
                           .environment = {"CONCLAVE_POOL=" + arguments_.pool, "CONCLAVE_ITEM=" + item.name,
-                                          fmt::format("CONCLAVE_TOKEN={}", item.token)}};
+                                          fmt::format("CONCLAVE_TOKEN={}", item.token)},
+                          .leaves_only_helpers = arguments_.worker.leaves_only_helpers};
     if (const auto passed = pass_value(arguments_.worker.value, item.value, invocation); !passed) {
-      print_progress(fmt::format("'{}' runs without a value: {}", item.name, passed.error()));
+      print_progress(fmt::format("'{}' cannot be started: {}", item.name, passed.error()));
+      return worker_->give_back(item.name, item.token, passed.error());
     }
     running_[item.name] = item.token;
     supervisor_.start(item.name, invocation);
   }
 
   void on_end(const CommandEnd& end) {
+    const Outcome<> background = check_background_work(end);
     if (end.start_error.empty()) {
+      if (!background) print_progress(fmt::format("'{}': {}", end.name, background.error().message));
       if (!end.was_told_to_stop) print_progress(fmt::format("'{}' exited with code {}", end.name, end.code));
     } else if (exit_code_ == kOk) {
       print_progress(fmt::format("'{}' cannot be started: {}", end.name, end.start_error));
@@ -175,6 +180,7 @@ class PoolServer {
     const auto next = waiting_.find(end.name);
     std::string error = end.start_error;
     if (error.empty() && !end.was_told_to_stop) error = fmt::format("exit code {}", end.code);
+    if (!background) error += "; " + background.error().message;
     if (next == waiting_.end() || next->second.token != token) worker_->give_back(end.name, token, error);
   }
 

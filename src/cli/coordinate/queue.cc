@@ -11,6 +11,7 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
+#include "cli/coordinate/background_work.h"
 #include "cli/coordinate/queue_verbs.h"
 #include "cli/coordinate/queue_work.h"
 #include "cli/framework/commands.h"
@@ -164,6 +165,7 @@ void add_work(const Command& queue, std::vector<std::string> after_dashes) {
   work.add_repeated("--postpone", "CODE=DURATION", *postpone,
                     "after this exit code, run the task again after this time, without counting an attempt");
   add_value_flag(work, worker.value);
+  add_background_helpers_flag(work, worker.leaves_only_helpers);
   work.add_switch("--result-from-stdout", arguments->keeps_stdout,
                   "take the command's standard output, of up to 16 KiB, as the task's result");
   work.add_switch("--keep-stderr", arguments->keeps_stderr,

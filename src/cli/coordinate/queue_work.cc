@@ -11,6 +11,7 @@
 
 #include "base/bytes.h"
 #include "cli/calls/with_client.h"
+#include "cli/coordinate/background_work.h"
 #include "cli/coordinate/key_reader.h"
 #include "cli/coordinate/queue_verbs.h"
 #include "cli/process/output_tap.h"
@@ -166,7 +167,8 @@ class QueueWorker {
                           .environment = {"CONCLAVE_QUEUE=" + task.queue, "CONCLAVE_TASK=" + task.name,
                                           fmt::format("CONCLAVE_TOKEN={}", task.token),
                                           fmt::format("CONCLAVE_ATTEMPT={}", task.attempts + 1)},
-                          .run_max = arguments_.run_max};
+                          .run_max = arguments_.run_max,
+                          .leaves_only_helpers = arguments_.worker.leaves_only_helpers};
     const auto passed = pass_value(arguments_.worker.value, std::exchange(task.value, {}), invocation);
     if (!passed) return fail(task, passed.error());
     pass_headers(task.headers, invocation);
@@ -284,6 +286,7 @@ class QueueWorker {
     const Task& task = running.task;
     std::string result = running.output ? running.output->finish() : "";
     const std::string stack_trace = running.errors ? with_invalid_bytes_replaced(running.errors->finish()) : "";
+    const Outcome<> background = check_background_work(end);
     if (!end.start_error.empty()) {
       on_start_error(task, end.start_error, end.code);
     } else if (running.is_overwritten) {
@@ -295,13 +298,16 @@ class QueueWorker {
       // The exit code says nothing here, because many programs exit with 0 on SIGTERM without having finished.
       give_back(task);
     } else if (end.code != 0) {
+      if (!background) print_progress(fmt::format("'{}': {}", end.name, background.error().message));
       const auto found = arguments_.exit_rules.find(end.code);
       ExitRule rule = found == arguments_.exit_rules.end() ? ExitRule() : found->second;
       if (rule.postpone_by) return consumer_->postpone(task, *rule.postpone_by, await_confirmation(task));
       rule.failure.stack_trace = stack_trace;
       fail(task, fmt::format("exit code {}", end.code), rule.failure);
+    } else if (!background) {
+      // A retry would repeat the part of the work that has finished, and then end in the same way.
+      fail(task, background.error().message, {.do_not_retry = true, .stack_trace = stack_trace});
     } else {
-      if (end.left_processes) print_progress(fmt::format("'{}' left processes behind, which were ended", end.name));
       consumer_->done_with_result(task, std::move(result), await_confirmation(task));
     }
   }

@@ -30,6 +30,7 @@ struct WorkerFlags {
   Duration ttl = std::chrono::seconds(10);
   ValueChannel value = ValueChannel::kEnvironment;
   std::vector<std::string> command{};
+  bool leaves_only_helpers = false;
 };
 
 struct WorkerContext {

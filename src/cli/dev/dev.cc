@@ -200,8 +200,10 @@ class DevCommand {
     std::map<pid_t, int> exit_codes;
     Supervisor supervisor(waiter_, {.guardian = &guardian_,
                                     .on_other_exit = [&exit_codes](pid_t pid, int code) { exit_codes[pid] = code; }});
-    supervisor.start(name,
-                     {.arguments = arguments_.command, .environment = std::move(environment), .is_foreground = true});
+    supervisor.start(name, {.arguments = arguments_.command,
+                            .environment = std::move(environment),
+                            .is_foreground = true,
+                            .leaves_only_helpers = true});
     SupervisorEvents events;
     while (events.ended.empty()) {
       events = supervisor.wait(now() + kPollInterval);

@@ -31,7 +31,9 @@ struct Invocation {
   // Other commands do not lead it, because setsid(1) would then fork and report success before the work has begun.
   bool is_foreground = false;
   Duration run_max{};  // The command is stopped after this time, unless it is zero.
-  // Processes that remain when the command exits get this long between SIGTERM and SIGKILL.
+  // Processes that remain when the command exits get the grace period to finish, unless they are only helpers.
+  bool leaves_only_helpers = false;
+  // Those that must be ended then get this long between SIGTERM and SIGKILL.
   Duration leftover_grace = std::chrono::seconds(1);
 };
 

@@ -68,6 +68,7 @@ class Keeper {
       constexpr timespec kNoWait{};
       for (siginfo_t signal{}; ::sigtimedwait(&watched, &signal, &kNoWait) > 0;) on_signal(signal);
       if (code) report(Kind::kExited, *code);
+      if (!has_children && !code) report(Kind::kLeftoversEnded);
       if (!has_children) ::_exit(0);
       if (code) report(Kind::kLeftProcesses);
       if (is_orphaned()) kill_children();

@@ -17,14 +17,15 @@ namespace conclave::cli {
 // All keepers write their reports to one pipe, each in one atomic write, and then send SIGCHLD to the supervisor.
 struct KeeperReport {
   enum class Kind : uint8_t {
-    kStarted,        // `value` is the command's process group
-    kForkFailed,     // `value` is errno
-    kExecFailed,     // `value` is errno
-    kSuspended,      // `value` is the signal that stopped the command
-    kSignalled,      // The keeper was asked to terminate, so the command probably was too.
-    kInterrupted,    // This precedes kExited if the command died of `value`, which is SIGINT or SIGQUIT.
-    kExited,         // `value` is the exit code, or 128 plus the signal number
-    kLeftProcesses,  // This follows kExited if descendants remain.
+    kStarted,         // `value` is the command's process group
+    kForkFailed,      // `value` is errno
+    kExecFailed,      // `value` is errno
+    kSuspended,       // `value` is the signal that stopped the command
+    kSignalled,       // The keeper was asked to terminate, so the command probably was too.
+    kInterrupted,     // This precedes kExited if the command died of `value`, which is SIGINT or SIGQUIT.
+    kExited,          // `value` is the exit code, or 128 plus the signal number
+    kLeftProcesses,   // This follows kExited if descendants remain.
+    kLeftoversEnded,  // The last of those has ended.
   };
   Kind kind = Kind::kStarted;
   pid_t keeper = 0;

@@ -55,17 +55,18 @@ std::string read_text(const std::string& path) {
 }
 
 std::optional<Process> read_process(pid_t pid) {
-  // The format is "PID (NAME) STATE PARENT GROUP ...", and NAME may contain any character. See proc(5).
-  constexpr int kGroupField = 5;
+  // The format is "PID (NAME) STATE PARENT GROUP SESSION ...", and NAME may contain any character. See proc(5).
+  constexpr int kSessionField = 6;
   constexpr int kStartTimeField = 22;
   const std::string stat = read_text(fmt::format("/proc/{}/stat", pid));
   const size_t name_end = stat.rfind(')');
   if (name_end == std::string::npos) return std::nullopt;
   std::istringstream fields(stat.substr(name_end + 1));
-  Process process{.pid = pid};
+  const size_t name_start = stat.find('(') + 1;
+  Process process{.pid = pid, .name = stat.substr(name_start, name_end - name_start)};
   std::string skipped;
-  fields >> skipped >> process.parent >> process.group;
-  for (int field = kGroupField + 1; field < kStartTimeField; ++field) fields >> skipped;
+  fields >> skipped >> process.parent >> process.group >> process.session;
+  for (int field = kSessionField + 1; field < kStartTimeField; ++field) fields >> skipped;
   fields >> process.start_time;
   return fields ? std::optional(process) : std::nullopt;
 }

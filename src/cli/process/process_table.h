@@ -7,6 +7,7 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <string>
 #include <vector>
 
 #include "base/time.h"
@@ -17,7 +18,9 @@ struct Process {
   pid_t pid = 0;
   pid_t parent = 0;
   pid_t group = 0;
+  pid_t session = 0;
   uint64_t start_time = 0;  // tells this process from a later one with the same pid
+  std::string name{};
 };
 
 // A view of /proc for one round of signals. Use one table for all trees of a round, because it may hold a scan of all

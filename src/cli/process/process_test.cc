@@ -127,7 +127,8 @@ TEST(Commands, EndWithTheirCodeOrSignal) {
   in_program([](Program& program) {
     const CommandEnd end = program.run(program.shell("exit 7"));
     EXPECT_EQ(end.code, 7);
-    EXPECT_FALSE(end.was_told_to_stop || end.was_evicted || end.ran_too_long || end.left_processes);
+    EXPECT_FALSE(end.was_told_to_stop || end.was_evicted || end.ran_too_long);
+    EXPECT_EQ(end.unfinished_work, "");
     EXPECT_EQ(program.run(program.shell("kill -KILL $$")).code, 128 + SIGKILL);
   });
 }
@@ -203,9 +204,26 @@ TEST(Commands, EndOnlyWhenWhatTheyLeftBehindHasEnded) {
     invocation.leftover_grace = 50ms;
     const CommandEnd end = program.run(invocation);
     EXPECT_EQ(end.code, 0);
-    EXPECT_TRUE(end.left_processes);
     EXPECT_FALSE(end.was_told_to_stop);
     EXPECT_FALSE(has_descendants());
+  });
+}
+
+TEST(Commands, HaveUnfinishedWorkIfTheDeadlineEndsItWhileTheSupervisorIsStuck) {
+  in_program([](Program& program) {
+    program.deadline = now() + 3s;
+    wait_for_exit(std::stoi(program.start("a", "sleep 1000 & say $PPID")));
+    program.deadline = now() + 1h;
+    const CommandEnd end = program.next_end();
+    EXPECT_TRUE(end.was_evicted || !end.unfinished_work.empty());
+  });
+}
+
+TEST(Commands, HaveNoUnfinishedWorkIfItEndedBeforeTheSignal) {
+  in_program([](Program& program) {
+    wait_for_exit(std::stoi(program.start("a", "sleep 0.1 & say $PPID")));
+    program.supervisor.evict("a", "is lost");
+    EXPECT_EQ(program.next_end().unfinished_work, "");
   });
 }
 

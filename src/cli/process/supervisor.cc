@@ -16,6 +16,7 @@
 
 #include "base/assert.h"
 #include "cli/framework/failure.h"
+#include "cli/process/leftovers.h"
 #include "cli/process/process_table.h"
 
 namespace conclave::cli {
@@ -31,6 +32,9 @@ constexpr Duration kKillMessageDelay = 5s;
 // A signal that reaches both the guardian and the supervisor within this time was sent to all processes, and counts
 // once.
 constexpr Duration kSameSignalWindow = 1s;
+// No event announces that a process has detached itself. Most daemons do so at once, so later looks are rarer.
+constexpr Duration kLeftoverPollMin = 2ms;
+constexpr Duration kLeftoverPollMax = 200ms;
 
 void print_about(const std::string& name, std::string_view text) {
   print_progress(fmt::format("'{}' {}", name, text));
@@ -77,7 +81,9 @@ void Supervisor::start(const std::string& name, const Invocation& invocation) {
   run = {.end = {.name = name},
          .program = invocation.arguments.front(),
          .is_foreground = invocation.is_foreground,
+         .leaves_only_helpers = invocation.leaves_only_helpers,
          .leftover_grace = invocation.leftover_grace,
+         .output = invocation.output >= 0 ? invocation.output : STDOUT_FILENO,
          .overdue_at = invocation.run_max > Duration() ? now() + invocation.run_max : kNever};
   update_guardian();
   KeeperDescriptors descriptors{
@@ -92,6 +98,11 @@ void Supervisor::start(const std::string& name, const Invocation& invocation) {
     run.exited_at = now();
     waiter_.notify();
   }
+}
+
+bool Supervisor::has_exited(const std::string& name) const {
+  const auto found = commands_.find(name);
+  return found == commands_.end() || found->second.exited_at != kNever;
 }
 
 Supervisor::Run* Supervisor::find(const std::string& name) {
@@ -230,11 +241,34 @@ Instant Supervisor::act() {
     }
   }
   ProcessTable table;
+  for (const auto& [keeper, run] : by_keeper_) next = std::min(next, await_leftovers(*run, table));
   next = std::min({next, send_signals(table), kill_strays(table)});
   const Instant guardians_time = guardians_schedule_.terminate_at;
   update_guardian();
   // That call may have queued signals.
   return now() >= guardians_time ? start : next;
+}
+
+Instant Supervisor::await_leftovers(Run& run, ProcessTable& table) const {
+  if (run.leftovers_due_at == kNever) return kNever;
+  if (run.told_at != kNever) {
+    terminate(run, std::exchange(run.leftovers_due_at, kNever));
+    return kNever;
+  }
+  Leftovers found = find_leftovers(table, run.keeper, run.output);
+  const Instant at = now();
+  // If this process was paused, the guardian may have ended the work. update_guardian() finds that out.
+  if (at >= guardians_schedule_.terminate_at) return at;
+  // Without /proc, only the command's process group can be seen.
+  const bool is_blind = found.work.empty() && found.daemons.empty() && ::kill(-run.group, 0) == 0;
+  if (!is_blind) run.background_work = std::move(found.work);
+  if (found.is_worth_waiting && at < run.leftovers_due_at)
+    return std::min(run.leftovers_due_at, at + std::clamp(at - run.exited_at, kLeftoverPollMin, kLeftoverPollMax));
+  if (!found.daemons.empty())
+    print_about(run.end.name, "left detached processes behind, which are ended: " + list_processes(found.daemons));
+  run.leftovers_due_at = kNever;
+  terminate(run, at + run.leftover_grace);
+  return kNever;
 }
 
 Instant Supervisor::send_signals(ProcessTable& table) {
@@ -318,6 +352,15 @@ void Supervisor::collect() {
   }
 }
 
+void Supervisor::on_left_processes(Run& run) const {
+  // A shell's background processes ignore Ctrl-C, but the user wants them to end too.
+  if (run.leaves_only_helpers || run.was_interrupted) return terminate(run, now() + run.leftover_grace);
+  // A shell dies of SIGTERM at once, while the program that it has started may still be shutting down.
+  if (run.told_at <= run.exited_at) return terminate(run, now() + options_.times.grace);
+  run.leftovers_due_at = now() + options_.times.grace;
+  run.background_work = {"an unknown process"};  // in case a signal comes before the first look
+}
+
 void Supervisor::on_report(Run& run, const KeeperReport& report) {
   const auto set_exit = [&](int code, std::string start_error) {
     run.end.code = code;
@@ -346,6 +389,7 @@ void Supervisor::on_report(Run& run, const KeeperReport& report) {
       run.told_at = std::min(run.told_at, report.at);
       return;
     case KeeperReport::Kind::kInterrupted:
+      run.was_interrupted = run.is_foreground;
       // The terminal has sent that signal only to the command, but the user meant the calling script too.
       if (run.is_foreground && terminal_.is_lent() && run.told_at == kNever && options_.guardian != nullptr) {
         options_.guardian->interrupt_caller_at_exit(report.value);
@@ -354,8 +398,10 @@ void Supervisor::on_report(Run& run, const KeeperReport& report) {
     case KeeperReport::Kind::kExited:
       return set_exit(report.value, {});
     case KeeperReport::Kind::kLeftProcesses:
-      run.end.left_processes = true;
-      return terminate(run, now() + run.leftover_grace);
+      return on_left_processes(run);
+    case KeeperReport::Kind::kLeftoversEnded:
+      run.leftovers_ended_at = report.at;
+      return;
   }
 }
 
@@ -369,6 +415,8 @@ std::vector<CommandEnd> Supervisor::take_ended() {
     end.was_told_to_stop = run.told_at <= run.exited_at;
     end.was_evicted = run.evicted_at <= run.exited_at;
     end.ran_too_long = end.ran_too_long && end.was_told_to_stop;
+    if (!end.was_told_to_stop && run.told_at <= run.leftovers_ended_at)
+      end.unfinished_work = list_processes(run.background_work);
     return true;
   });
   if (!ended.empty()) update_guardian();

@@ -7,7 +7,8 @@
 //
 // 1. A command is reported as ended only when all its descendants are gone, so the verb can then pass its claim on.
 //    The keeper adopts the command's orphans and exits only when it has no child. If a keeper is killed, this process
-//    adopts them, and kills them before it reports the end.
+//    adopts them, and kills them before it reports the end. Processes that outlive their command get the grace period
+//    to finish (leftovers.h), and the end names the work among them that did not.
 // 2. Commands get SIGTERM and then SIGKILL before the session can expire, even if one of our processes is killed or
 //    stopped. The guardian knows the same deadlines and acts just after them. If the guardian or the supervisor dies,
 //    the other kills all commands at once, and nothing has released a claim until then.
@@ -71,7 +72,8 @@ struct CommandEnd {
   bool was_told_to_stop = false;
   bool was_evicted = false;  // by evict(), or for the session's deadline
   bool ran_too_long = false;
-  bool left_processes = false;  // Descendants outlived the command, and were ended.
+  // Lists the background processes that had to be ended, after the command had exited without being told to.
+  std::string unfinished_work{};
 };
 
 struct SupervisorEvents {
@@ -92,6 +94,8 @@ class Supervisor {
   // Starts a command under a name that is not running. wait() reports its end, and also a failure to start it.
   void start(const std::string& name, const Invocation& invocation);
   [[nodiscard]] bool is_running(const std::string& name) const { return commands_.contains(name); }
+  // Returns whether the command itself has exited, while its background processes may still run.
+  [[nodiscard]] bool has_exited(const std::string& name) const;
 
   // These do nothing if the command is not running. The next wait() sends the signals, to all its descendants.
   //
@@ -116,7 +120,12 @@ class Supervisor {
     CommandEnd end{};
     std::string program{};
     bool is_foreground = false;
+    bool leaves_only_helpers = false;
     Duration leftover_grace{};
+    int output = -1;  // the command's standard output
+    bool was_interrupted = false;
+    // The last look at the background work before any signal. Afterwards, an exit says nothing about the work.
+    std::vector<std::string> background_work{};
     pid_t keeper = 0;  // zero once it is reaped
     pid_t group = 0;   // zero until the command has started; signals wait until then
     // The keeper was killed, and the command's processes may still be among this process's orphans.
@@ -127,6 +136,8 @@ class Supervisor {
     Instant told_at = kNever;
     Instant evicted_at = kNever;
     Instant exited_at = kNever;
+    Instant leftovers_due_at = kNever;  // set while background processes have time to finish
+    Instant leftovers_ended_at = kNever;
     Instant overdue_at = kNever;  // the end of Invocation::run_max
     Instant kill_at = kNever;
     Instant next_kill_round_at{};
@@ -142,9 +153,11 @@ class Supervisor {
   void update_guardian();
   // These return when they must be called again.
   [[nodiscard]] Instant act();
+  [[nodiscard]] Instant await_leftovers(Run& run, ProcessTable& table) const;
   [[nodiscard]] Instant send_signals(ProcessTable& table);
   [[nodiscard]] Instant kill_strays(ProcessTable& table);
   void collect();
+  void on_left_processes(Run& run) const;
   void on_report(Run& run, const KeeperReport& report);
   [[nodiscard]] std::vector<CommandEnd> take_ended();
   [[nodiscard]] bool is_repeated(const Wakeup& wakeup);
