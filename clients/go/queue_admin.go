@@ -218,7 +218,7 @@ func (c *Client) RetryAllTasks(ctx context.Context, queue string) (Retried, erro
 }
 
 func (c *Client) retryTasks(ctx context.Context, queue, task string) (Retried, error) {
-	sum, err := c.runPass(ctx, "queue/retry", wire.Fields{"queue": queue, "task": task})
+	sum, err := c.runPass(ctx, "queue/retry", "queue/retry_more", wire.Fields{"queue": queue, "task": task})
 	return Retried{int(sum.Tasks), int(sum.Skipped)}, err
 }
 
@@ -228,9 +228,9 @@ type passAnswer struct {
 }
 
 // runPass sends the parts of a purge or a retry, and adds up their counts.
-func (c *Client) runPass(ctx context.Context, method string, request wire.Fields) (sum passAnswer, err error) {
+func (c *Client) runPass(ctx context.Context, method, laterMethod string, request wire.Fields) (sum passAnswer, err error) {
 	request["in_parts"] = true
-	for next := method; ; next = method + "_more" {
+	for next := method; ; next = laterMethod {
 		var part passAnswer
 		if err = c.ask(ctx, next, writing, request, &part); err != nil {
 			break
@@ -260,10 +260,23 @@ func (c *Client) CancelTask(ctx context.Context, queue, task string) (TaskState,
 	return cmp.Or(answer.State, TaskWaiting), nil
 }
 
-// PurgeQueue deletes the tasks that are not running. It goes on for as long as ctx allows and the cluster answers.
-// With an error, it returns the counts that are certain.
-func (c *Client) PurgeQueue(ctx context.Context, queue string) (Purged, error) {
-	sum, err := c.runPass(ctx, "queue/purge", wire.Fields{"queue": queue})
+// A PurgeOption makes a purge delete more than the tasks.
+type PurgeOption func(*purgeOptions)
+
+type purgeOptions struct{ forgetDone bool }
+
+// ForgetDone also deletes the names and results of the tasks that are done, so that a unique task can run again.
+func ForgetDone() PurgeOption { return func(o *purgeOptions) { o.forgetDone = true } }
+
+// PurgeQueue deletes the tasks that are not running, and keeps the names and results of those that are done.
+// It goes on for as long as ctx allows and the cluster answers. With an error, it returns the counts that are certain.
+func (c *Client) PurgeQueue(ctx context.Context, queue string, options ...PurgeOption) (Purged, error) {
+	var chosen purgeOptions
+	for _, option := range options {
+		option(&chosen)
+	}
+	request := wire.Fields{"queue": queue, "keep_done": !chosen.forgetDone, "forget_done": chosen.forgetDone}
+	sum, err := c.runPass(ctx, "queue/purge_some", "queue/purge_some", request)
 	return Purged{int(sum.Tasks), int(sum.Running)}, err
 }
 

@@ -72,7 +72,7 @@ func TestAWriteWhoseOutcomeTheServerDoesNotKnowIsNotRejected(t *testing.T) {
 		switch {
 		case r.Method != "POST" || r.URL.Path == "/v1/batch":
 			http.NotFound(w, r)
-		case r.URL.Path == "/v1/queue/purge":
+		case r.URL.Path == "/v1/queue/purge_some":
 			http.Error(w, `{"code":14,"message":"timed out","details":[{"reason":"UNKNOWN_OUTCOME"}]}`, http.StatusServiceUnavailable)
 		default:
 			proxy.ServeHTTP(w, r)
@@ -82,6 +82,22 @@ func TestAWriteWhoseOutcomeTheServerDoesNotKnowIsNotRejected(t *testing.T) {
 	client := connectWith(t, conclave.Config{Endpoints: []string{timingOut.URL}, OnlyGivenEndpoints: true})
 	_, err := client.PurgeQueue(ctx, nameOf(t))
 	fails(t, err, "UNKNOWN_OUTCOME", conclave.ErrUnknown)
+}
+
+func TestAPurgeKeepsWhatIsDoneUnlessToldToForget(t *testing.T) {
+	client, queue := connect(t), nameOf(t)
+	enqueue := func() conclave.EnqueueResult {
+		return must(client.Enqueue(ctx, queue, conclave.NewTask{Name: "invoice"}, conclave.UniqueFor(time.Hour))).Result
+	}
+	enqueue()
+	equal(t, client.Work(ctx, queue, func(context.Context, *conclave.Task) error {
+		client.Drain()
+		return nil
+	}, conclave.WorkOptions{}), nil)
+	must(client.PurgeQueue(ctx, queue))
+	equal(t, enqueue(), conclave.RecentlyDone)
+	must(client.PurgeQueue(ctx, queue, conclave.ForgetDone()))
+	equal(t, enqueue(), conclave.Added)
 }
 
 func TestRandomNamesOfOneMomentAreNeighbours(t *testing.T) {

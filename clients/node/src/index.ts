@@ -12,7 +12,7 @@ export type { Logger } from "./log";
 export { type Codec, codecs, type Schema, type StandardSchema } from "./queues/codecs";
 export type { EnqueueManyOptions, EnqueueOptions, EnqueueStatus, NewTask, TaskOptions } from "./queues/enqueue";
 export { defineJob, Job, type JobHandler, type JobOptions } from "./queues/job";
-export { Queue, type QueueDescription, type QueueOptions } from "./queues/queue";
+export { type PurgeOptions, Queue, type QueueDescription, type QueueOptions } from "./queues/queue";
 export type { WorkOptions } from "./queues/queue-worker";
 export { Schedule, type ScheduleDescription, type ScheduleOptions, type ScheduleSettings } from "./queues/schedule";
 export type { QueueSettings } from "./queues/settings";

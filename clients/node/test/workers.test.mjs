@@ -223,6 +223,19 @@ test("a queue is tuned, listed, retried and purged", async t => {
   assert.deepEqual([await queue.task("b").cancel(), await queue.purge()], ["LATER", 1]);
 });
 
+test("a purge keeps what is done unless told to forget", async t => {
+  const queue = await queueOf(shared.connect(t), "purged", { keepResultMs: 3_600_000 });
+  const enqueue = () => queue.enqueue(0, { name: "invoice", uniqueForMs: 3_600_000 });
+  const task = await enqueue();
+  const worker = queue.work(() => "sent");
+  await task.result();
+  await worker.drain();
+  await queue.purge();
+  assert.deepEqual([await task.result({ waitMs: 0 }), (await enqueue()).isNew], ["sent", false]);
+  await queue.purge({ forgetDone: true });
+  assert.equal((await enqueue()).isNew, true);
+});
+
 test("shards keep the length of their names when more are added", async t => {
   const client = shared.connect(t);
   assert.deepEqual(

@@ -47,6 +47,19 @@ def test_tasks_are_listed_shown_cancelled_and_purged(client):
     assert client.purge_queue("q") == conclave.Purged(2, 0) and len(client.queue_tasks("q/eu")) == 1
 
 
+def test_a_purge_keeps_what_is_done_unless_told_to_forget(client):
+    client.create_queue("q", keep_result=3600)
+    client.enqueue("q", "", name="invoice", unique_for=3600)
+    client.work("q", lambda task: (task.set_result("sent"), client.drain()))
+    client.purge_queue("q")
+    assert client.task_result("q", "invoice", 0) == b"sent"
+    assert client.enqueue("q", "", name="invoice", unique_for=3600).result == "RECENTLY_DONE"
+    client.purge_queue("q", forget_done=True)
+    with raises(Rejected, "NO_TASK"):
+        client.task_result("q", "invoice", 0)
+    assert client.enqueue("q", "", name="invoice", unique_for=3600).result == "ENQUEUED"
+
+
 def test_random_names_of_one_moment_are_neighbours(client):
     before = time.time_ns() >> 26
     names = [client.enqueue("q", "") for _ in range(20)]

@@ -80,7 +80,7 @@ func describe(err error) string {
 
 // These came with feature level 6 or later. A server that lacks them keeps the cluster below it, so no other one would help.
 var newerPaths = map[string]bool{"/v1/pool/update": true, "/v1/pool/retry": true, "/v1/queue/enqueue_many": true, "/v1/queue/postpone": true,
-	"/v1/queue/create": true, "/v1/queue/update": true, "/v1/queue/task": true, "/v1/queue/cancel": true, "/v1/queue/purge": true,
+	"/v1/queue/create": true, "/v1/queue/update": true, "/v1/queue/task": true, "/v1/queue/cancel": true, "/v1/queue/purge_some": true,
 	"/v1/pool/tune": true, "/v1/pool/declare": true, "/v1/queue/declare": true, "/v1/queue/enqueue_with_headers": true,
 	"/v1/queue/outcome": true}
 

@@ -13,6 +13,11 @@ import { describeTask, Enqueued, type Origin, type TaskAnswer, type TaskDescript
 
 const ENQUEUE_OPTIONS = [...TASK_OPTIONS, ...CALL_OPTIONS];
 
+export interface PurgeOptions extends CallOptions {
+  /** Also deletes the names and results of the tasks that are done, so that a unique task can run again. */
+  forgetDone?: boolean;
+}
+
 export interface QueueOptions<Data> {
   /** It encodes the data and the results. JSON by default. */
   codec?: Codec<Data>;
@@ -137,13 +142,13 @@ export class Queue<Data = unknown, Result = unknown> {
     for await (const answer of answers) yield describeTask(answer);
   }
 
-  /** Deletes the tasks that are not running, and returns their number. */
-  async purge(options: CallOptions = {}): Promise<number> {
-    const signal = signalOf(options);
+  /** Deletes the tasks that are not running, and returns their number. The names and results of done tasks stay. */
+  async purge(options: PurgeOptions = {}): Promise<number> {
+    const { forgetDone, signal } = checkOptions(options, ["forgetDone", "signal"]);
     for (let [count, cursor] = [0, ""]; ;) {
-      const request = { queue: this.name, in_parts: true, cursor };
+      const request = { queue: this.name, in_parts: true, cursor, [forgetDone ? "forget_done" : "keep_done"]: true };
       const part = await this.#origin.runtime
-        .call<{ tasks?: Int; cursor?: string }>(`/v1/queue/purge${cursor && "_more"}`, "writing", request, signal)
+        .call<{ tasks?: Int; cursor?: string }>("/v1/queue/purge_some", "writing", request, signal)
         .catch((error: unknown) => {
           if (!cursor || !(error instanceof ConclaveError)) throw error;
           throw errorOfKind(

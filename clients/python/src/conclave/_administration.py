@@ -442,12 +442,12 @@ async def describe_task(engine: Engine, queue: str, task: str) -> TaskDescriptio
     return _task_of(await _call(engine, "queue/task", {"queue": checked_name(queue), "task": checked_name(task)}), has_value=True)
 
 
-async def _run_pass(engine: Engine, path: str, request: Message, other: str) -> tuple[int, int]:
+async def _run_pass(engine: Engine, path: str, later_path: str, request: Message, other: str) -> tuple[int, int]:
     """Sends the parts of a purge or a retry, and adds up their tasks and their other count."""
     tasks, others, cursor = 0, 0, ""
     while True:
         try:
-            part = await _call(engine, f"{path}_more" if cursor else path, {**request, "in_parts": True, "cursor": cursor}, is_read=False)
+            part = await _call(engine, later_path if cursor else path, {**request, "in_parts": True, "cursor": cursor}, is_read=False)
         except asyncio.CancelledError:
             log.warning("Conclave: the pass over %r was interrupted; at least %d of the tasks are done", request["queue"], tasks)
             raise
@@ -463,7 +463,8 @@ async def _run_pass(engine: Engine, path: str, request: Message, other: str) -> 
 
 async def retry_tasks(engine: Engine, queue: str, task: str | None = None) -> Retried:
     """Makes a failed or dead task due at once, or all of them, and resets the attempts."""
-    return Retried(*await _run_pass(engine, "queue/retry", {"queue": checked_name(queue), "task": _name_or_all(task)}, "skipped"))
+    request = {"queue": checked_name(queue), "task": _name_or_all(task)}
+    return Retried(*await _run_pass(engine, "queue/retry", "queue/retry_more", request, "skipped"))
 
 
 async def cancel_task(engine: Engine, queue: str, task: str) -> TaskState:
@@ -473,9 +474,13 @@ async def cancel_task(engine: Engine, queue: str, task: str) -> TaskState:
     return state
 
 
-async def purge_queue(engine: Engine, queue: str) -> Purged:
-    """Deletes the tasks that are not running, and forgets the names and results of done ones. Dead tasks are in the queue QUEUE.dead."""
-    return Purged(*await _run_pass(engine, "queue/purge", {"queue": checked_name(queue)}, "running"))
+async def purge_queue(engine: Engine, queue: str, *, forget_done: bool = False) -> Purged:
+    """Deletes the tasks that are not running. Dead tasks are in the queue QUEUE.dead.
+
+    The names and results of done tasks stay. With `forget_done` they go too, so that a unique task can run again.
+    """
+    request = {"queue": checked_name(queue), "forget_done" if forget_done else "keep_done": True}
+    return Purged(*await _run_pass(engine, "queue/purge_some", "queue/purge_some", request, "running"))
 
 
 async def delete_queue(engine: Engine, queue: str) -> None:

@@ -38,7 +38,7 @@ _ERROR_PAGE = re.compile(r"HTTP_(?!413$)|GRPC_(?!([1-9]|1[0-6])$)")
 _WATCH_REFUSALS = {"PermissionDenied": "PERMISSION_DENIED", "Unauthenticated": "UNAUTHENTICATED", "ResourceExhausted": "OVERLOADED"}
 # These came with feature level 6 or later. A server that lacks one keeps the cluster below its level, so no other would help.
 _NEWER_PATHS = ("/v1/pool/update", "/v1/pool/retry", "/v1/pool/tune", "/v1/pool/declare", "/v1/queue/declare",
-                *(f"/v1/queue/{call}" for call in ("enqueue_many", "create", "update", "task", "cancel", "purge", "postpone",
+                *(f"/v1/queue/{call}" for call in ("enqueue_many", "create", "update", "task", "cancel", "purge_some", "postpone",
                                                    "enqueue_with_headers", "outcome")))
 
 

@@ -31,7 +31,7 @@ record Administration(Engine engine) {
   }
 
   /** Sends the parts of a purge or a retry, and adds up their tasks and their other count. */
-  <T> T runPass(String path, Message request, String other, BiFunction<Long, Long, T> result) {
+  <T> T runPass(String path, String laterPath, Message request, String other, BiFunction<Long, Long, T> result) {
     long tasks = 0;
     long others = 0;
     Message part = callOnce(path, request.with(Message.of("in_parts", true)));
@@ -43,7 +43,7 @@ record Administration(Engine engine) {
         return result.apply(tasks, others);
       }
       try {
-        part = callOnce(path + "_more", request.with(Message.of("in_parts", true, "cursor", cursor)));
+        part = callOnce(laterPath, request.with(Message.of("in_parts", true, "cursor", cursor)));
       } catch (ConclaveException failure) {
         String detail = failure.detail() + "; at least " + tasks + " of the tasks are done";
         throw failure instanceof RejectedException ? new RejectedException(failure.reason(), detail)

@@ -190,7 +190,7 @@ public final class Queues {
   }
 
   private Retried retried(Message request) {
-    return calls.runPass("queue/retry", request, "skipped", Retried::new);
+    return calls.runPass("queue/retry", "queue/retry_more", request, "skipped", Retried::new);
   }
 
   /** Deletes a task, or else its dead letter, and returns the state that it was in. A worker that runs it loses it. */
@@ -198,9 +198,18 @@ public final class Queues {
     return stateOf(calls.callOnce("queue/cancel", Message.of("queue", Checks.name(queue), "task", Checks.name(task))));
   }
 
-  /** Deletes the tasks that are not running. */
+  /** Deletes the tasks that are not running, and keeps the names and results of those that are done. */
   public Purged purge(String queue) {
-    return calls.runPass("queue/purge", Message.of("queue", Checks.name(queue)), "running", Purged::new);
+    return purged(Message.of("queue", Checks.name(queue), "keep_done", true));
+  }
+
+  /** Like {@link #purge}, but also deletes the names and results of the tasks that are done, so that a unique task can run again. */
+  public Purged purgeAndForgetDone(String queue) {
+    return purged(Message.of("queue", Checks.name(queue), "forget_done", true));
+  }
+
+  private Purged purged(Message request) {
+    return calls.runPass("queue/purge_some", "queue/purge_some", request, "running", Purged::new);
   }
 
   /** Deletes a queue that has no workers. The tasks' keys stay. */

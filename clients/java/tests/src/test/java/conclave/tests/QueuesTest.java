@@ -5,7 +5,9 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import conclave.client.Batch;
 import conclave.client.ConclaveClient;
+import conclave.client.Enqueued;
 import conclave.client.NewTask;
 import conclave.client.Pools;
 import conclave.client.PostponeException;
@@ -27,6 +29,17 @@ class QueuesTest {
   @Test
   void postponingCostsNoAttempt() throws Exception {
     assertEquals("[1, 1, 1] 0", postponeTwice(conclave.endpoints(), "postponed"));
+  }
+
+  @Test
+  void aPurgeKeepsWhatIsDoneUnlessToldToForget(ConclaveClient client) throws Exception {
+    Batch invoice = client.batch("purged").add(NewTask.of("").named("invoice")).uniqueFor(Duration.ofHours(1));
+    invoice.commit();
+    client.work("purged", QueueOptions.defaults(), task -> client.drain()).await();
+    client.queues().purge("purged");
+    assertEquals(Enqueued.Result.RECENTLY_DONE, invoice.commit().get(0).result());
+    client.queues().purgeAndForgetDone("purged");
+    assertTrue(invoice.commit().get(0).isNew());
   }
 
   @Test

@@ -13,7 +13,7 @@ public final class Refusals {
 
   /** These came with feature level 6 or later. A server that lacks them keeps the cluster below it, so no other one would help. */
   private static final Set<String> NEWER_PATHS = Set.of("/v1/pool/update", "/v1/pool/retry", "/v1/queue/enqueue_many", "/v1/queue/create",
-      "/v1/queue/update", "/v1/queue/task", "/v1/queue/cancel", "/v1/queue/purge", "/v1/pool/tune", "/v1/queue/postpone",
+      "/v1/queue/update", "/v1/queue/task", "/v1/queue/cancel", "/v1/queue/purge_some", "/v1/pool/tune", "/v1/queue/postpone",
       "/v1/pool/declare", "/v1/queue/declare", "/v1/queue/enqueue_with_headers", "/v1/queue/outcome");
 
   /** A proxy's page has no code, or none of gRPC's. A request that is too large for it will always be. */

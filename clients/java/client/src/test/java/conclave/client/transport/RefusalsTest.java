@@ -30,7 +30,7 @@ class RefusalsTest {
 
   @Test
   void aServerWithoutANewerRouteIsTooOld() throws NoAnswer {
-    assertEquals("NOT_YET", Refusals.read("/v1/queue/purge", 404, new Message()).reason());
+    assertEquals("NOT_YET", Refusals.read("/v1/queue/purge_some", 404, new Message()).reason());
     assertEquals("NOT_YET", Refusals.read("/v1/pool/tune", 404, new Message()).reason());
   }
 }
