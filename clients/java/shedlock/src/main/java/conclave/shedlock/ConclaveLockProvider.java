@@ -31,8 +31,9 @@ import net.javacrumbs.shedlock.core.SimpleLock;
  * ShedLock's locks on Conclave.
  *
  * <p>The lock of a crashed process is free after the client's TTL, however long {@code lockAtMostFor} is. A job that ShedLock runs is
- * interrupted if it exceeds {@code lockAtMostFor}, or if its lock is about to be lost. A thread that calls {@link #lock} itself is not,
- * because it may have handed the job on. {@code lockAtLeastFor} is kept in the key {@code LOCK.shedlock/until}, which outlives both the
+ * interrupted if its lock is about to be lost, or if it exceeds {@code lockAtMostFor}, after which it keeps the lock until it has ended.
+ * A thread that calls {@link #lock} itself is not interrupted, because it may have handed the job on. Its lock is released at {@code
+ * lockAtMostFor}, as ShedLock demands. {@code lockAtLeastFor} is kept in the key {@code LOCK.shedlock/until}, which outlives both the
  * unlock and the session. ShedLock has no place for the fencing token, so {@link #held} gives it.
  */
 public final class ConclaveLockProvider implements ExtensibleLockProvider {
@@ -236,8 +237,14 @@ public final class ConclaveLockProvider implements ExtensibleLockProvider {
           holder.thread().interrupt();
         }
       }
-      close();
-      LOG.log(WARNING, "Conclave: the job '" + holder.name() + "' has exceeded lockAtMostFor, so its lock is released");
+      String exceeded = "Conclave: the job '" + holder.name() + "' has exceeded lockAtMostFor, so ";
+      if (runsOnHoldersThread) {
+        // The job may need time to stop, and the next run would overlap with it. ShedLock unlocks when it has ended.
+        LOG.log(WARNING, exceeded + "it is interrupted, and keeps its lock until it has ended");
+      } else {
+        close();
+        LOG.log(WARNING, exceeded + "its lock is released");
+      }
     }
 
     private void release() {

@@ -12,6 +12,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import conclave.client.ConclaveClient;
 import conclave.client.LockOptions;
+import conclave.client.NotAcquiredException;
 import conclave.junit.ConclaveExtension;
 import conclave.shedlock.ConclaveLockProvider;
 import java.io.IOException;
@@ -163,13 +164,14 @@ class ShedLockTest {
   }
 
   @Test
-  void aJobThatShedLockRunsIsInterruptedAtLockAtMostFor(ConclaveClient client, ConclaveClient other) {
+  void aJobThatShedLockRunsIsInterruptedAtLockAtMostForAndKeepsItsLockUntilItEnds(ConclaveClient client, ConclaveClient other) {
     runWithShedLock(new TrackingLockProviderWrapper(new ConclaveLockProvider(client, "")), "hung", Duration.ofMillis(100), () -> {
       awaitInterrupt();
-      other.lockAsync("hung", LockOptions.defaults()).join().close();
+      assertThrows(NotAcquiredException.class, () -> other.lock("hung", LockOptions.defaults().waitAtMost(Duration.ofMillis(500))).close());
       assertThrows(LockExtender.LockCanNotBeExtendedException.class, () -> LockExtender.extendActiveLock(LONG, Duration.ZERO));
       Thread.currentThread().interrupt();
     });
+    other.lockAsync("hung", LockOptions.defaults()).join().close();
   }
 
   @Test
