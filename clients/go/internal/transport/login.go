@@ -130,10 +130,30 @@ func (c *Cluster) tryPasswordFile(ctx context.Context, server *Server) (string, 
 	return "", &NoAnswer{Message: "cannot log in: " + message, NotSent: true}
 }
 
+// checkForPlainText comes before a login. If the CA was forgotten, a port with TLS refuses that, but only once the
+// password has crossed the network.
+func (c *Cluster) checkForPlainText(ctx context.Context, server *Server) error {
+	if c.TLS != nil {
+		return nil
+	}
+	result := server.postAlone(ctx, identifyRequest, c.Timeout/2)
+	if result.err != nil {
+		return &NoAnswer{Message: result.err.Error(), NotSent: true}
+	}
+	// A proxy may close this route with any other status, and still pass the login.
+	if result.status == 400 {
+		return errorOf(identifyPath, result.status, result.body)
+	}
+	return nil
+}
+
 func (c *Cluster) logIn(ctx context.Context, server *Server) error {
 	try := c.tryPasswords
 	if c.PasswordFile != nil {
 		try = c.tryPasswordFile
+	}
+	if err := c.checkForPlainText(ctx, server); err != nil {
+		return err
 	}
 	token, err := try(ctx, server)
 	switch refusal := AsRefusal(err); {

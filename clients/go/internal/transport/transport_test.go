@@ -88,7 +88,7 @@ func TestTheChoiceOfACluster(t *testing.T) {
 
 func TestADenialWithoutATokenLeadsToALogin(t *testing.T) {
 	for _, reason := range []string{"PERMISSION_DENIED", "NAMESPACE_CLOSED"} {
-		endpoint := fakeServer(t, nil, func(w http.ResponseWriter, r *http.Request) {
+		endpoint := fakeServer(t, func() identity { return identity{} }, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != loginPath && r.Header.Get("Authorization") != "t" {
 				w.WriteHeader(403)
 			}

@@ -10,10 +10,10 @@ from . import _limits, _reasons
 from ._batches import Batching, Call, ErrorClassifier, Server
 from ._choice import ClusterChoice
 from ._cluster_pin import ClusterPin, PinCheck
-from ._connections import ConnectionPool, Dialer
+from ._connections import IDENTIFY_PATH, ConnectionPool, Dialer
 from ._errors import NotApplied, Rejected, Unknown
 from ._failover import Failover, Outage
-from ._http import NoAnswer, NotSent, TooSlow, body_of, header_lines
+from ._http import NoAnswer, NotSent, TooSlow, body_of, describe, header_lines
 from ._inquiry import Inquiry
 from ._log import log
 from ._members import Members
@@ -256,6 +256,7 @@ class Cluster:
 
     async def _log_in(self, server: Server) -> str:
         try:
+            await self._check_for_plain_text(server)
             token = await (self._try_file(server, self._password_file) if self._password_file else self._try_passwords(server))
         except NoAnswer as error:
             hint = "" if isinstance(error, NotSent) else " (if it timed out: wrong passwords delay logins by up to 30 s)"
@@ -267,6 +268,20 @@ class Cluster:
         self._token, self._password_warning = token, ""
         self._has_logged_in |= bool(token)
         return token
+
+    async def _check_for_plain_text(self, server: Server) -> None:
+        """If the CA was forgotten, a port with TLS refuses the login, but only once the password has crossed the network."""
+        if self.options.tls:
+            return
+        with contextlib.closing(await server.pool.take()) as connection:
+            try:
+                async with asyncio.timeout(self.options.timeout / 2):
+                    status, answer = await connection.post(IDENTIFY_PATH, b"{}")
+            except (NoAnswer, TimeoutError) as error:
+                raise NotSent(describe(error)) from None
+        # A proxy may close this route with any other status, and still pass the login.
+        if status == 400:
+            raise _error_of(IDENTIFY_PATH, status, answer)
 
     def _warn_of_refusal(self, message: str) -> None:
         """The refusal of a first login is the error of its call. A later one may show only as the loss of a lock."""

@@ -48,8 +48,7 @@ public final class Cluster {
     http = new Http(settings, threads);
     choice = new ClusterChoice(settings, http, threads);
     identityResolver = new ClusterIdentityResolver(http);
-    login = new Login(settings, threads,
-        (endpoint, user) -> ask(endpoint, new Post(Post.Kind.ALONE, Login.PATH, user, settings.timeout() / 2)));
+    login = new Login(settings, threads, this::authenticate);
     members = new Members(settings, http, threads, choice, login);
     silenceWatch = new SilenceWatch(settings, choice, threads, members::learned);
     failover = newFailover();
@@ -107,6 +106,27 @@ public final class Cluster {
   /** Has the thread of the connections run a short action before it next writes. Some call must have started that thread. */
   public void beforeSending(Runnable action) {
     http.beforeSending(action);
+  }
+
+  private Message authenticate(Endpoint endpoint, Message credentials) throws NoAnswer, InterruptedException {
+    if (settings.tls() == null) {
+      checkForPlainText(endpoint);
+    }
+    return ask(endpoint, new Post(Post.Kind.ALONE, Login.PATH, credentials, settings.timeout() / 2));
+  }
+
+  /** If the CA was forgotten, a port with TLS refuses the login, but only once the password has crossed the network. */
+  private void checkForPlainText(Endpoint endpoint) throws NoAnswer, InterruptedException {
+    Exchange.Reply reply;
+    try {
+      reply = http.ask(endpoint, Identity.question(settings.timeout() / 2), "", "");
+    } catch (NoAnswer error) {
+      throw NoAnswer.notSent(error.getMessage());
+    }
+    // A proxy may close this route with any other status, and still pass the login.
+    if (reply.status() == 400) {
+      throw Refusals.read(Identity.PATH, reply.status(), reply.message());
+    }
   }
 
   private Message ask(Endpoint endpoint, Post post) throws NoAnswer, InterruptedException {
