@@ -4,6 +4,7 @@ import subprocess
 from scenario import LIMIT, Scenario, wait_until
 
 from harness import cluster
+from harness.proxy import Recorder
 
 # Each command writes a key in a form that the command line accepts, and its first line shows the form.
 KEYS = {
@@ -55,6 +56,16 @@ class Tls(Scenario):
                 driver.lock(times=1)
                 wait_until("it takes the lock or exits", lambda driver=driver: driver.events("ended") or driver.process.poll())
                 self.assertEqual([hold["reason"] for hold in driver.events("ended")], [""], driver.lines[-10:])
+
+    def test_no_password_is_sent_if_the_ca_was_forgotten(self):
+        for count in 1, 2:
+            with self.subTest(endpoints=count):
+                taps = [self.enterContext(Recorder(self.cluster.servers)) for _ in range(count)]
+                driver = self.driver(endpoints=",".join(tap.endpoint for tap in taps), timeout=1, password="SECRET-password")
+                self.assertEqual(driver.answer_to("put")["event"], "failed")
+                self.assertIn(driver.answer_to("lock", wait_ms=0, times=1)["event"], ("failed", "not_acquired"))
+                self.assertTrue(any(tap.requests for tap in taps))
+                self.assertEqual([bytes(tap.requests) for tap in taps if b"SECRET" in tap.requests], [])
 
     def test_nothing_is_written_without_trust_on_both_sides(self):
         foreign = cluster.Certificates(self.cluster.binary, self.cluster.directory / "foreign")

@@ -2,7 +2,8 @@
 """Commands follow their password file, and keep their programs' arguments out of the cluster."""
 from harness import shell, suite
 from harness.calls import metrics
-from harness.codes import OK, PERMISSION, USAGE
+from harness.codes import OK, PERMISSION, UNAVAILABLE, USAGE
+from harness.proxy import Recorder
 from harness.shell import wait_until
 
 HOLD = ("--ttl", "2m", "--", "sh", "-c", "echo began; exec sleep 600", "hunter2")
@@ -130,6 +131,17 @@ class Secrets(shell.Shell):
     def test_a_password_without_a_user_is_reported(self):
         self.environment["CONCLAVE_PASSWORD"] = "unused"
         self.assertEqual(self.refusal("lock", "l", "--", "true", code=OK).count("no user is given"), 1)
+
+    def test_no_password_is_sent_if_the_ca_was_forgotten(self):
+        (self.directory / "password").write_text("hunter2")
+        servers = self.start_cluster(tls=True).servers
+        for verb in ("kv get k --user root --password-file password", "lock l --user root --password-file password -- true",
+                     "user add app --new-password-file password"):
+            with self.subTest(verb), Recorder(servers) as tap:
+                self.environment["CONCLAVE_ENDPOINTS"] = tap.endpoint
+                self.refusal(*verb.replace(" --", " --timeout 2s --", 1).split(), code=UNAVAILABLE)
+                self.assertTrue(tap.requests)
+                self.assertNotIn(b"hunter2", tap.requests)
 
     def test_arguments_stay_out_of_the_cluster(self):
         self.start_holders()

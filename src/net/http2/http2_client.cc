@@ -156,7 +156,7 @@ class Stream {
 
 class Session final : public Http2Client, public TcpEvents, public std::enable_shared_from_this<Session> {
  public:
-  Session(Loop& loop, const std::string& host, uint16_t port);
+  Session(Loop& loop, const std::string& host, uint16_t port, bool uses_tls);
   Session(const Session&) = delete;
   Session& operator=(const Session&) = delete;
   ~Session() override;
@@ -491,23 +491,31 @@ struct Session::Callbacks {
         });
     nghttp2_option_new(&option);
     nghttp2_option_set_no_closed_streams(option, 1);
+    // Without TLS, calls wait for the server's SETTINGS, which lift this limit. If the CA was forgotten, a port with
+    // TLS answers with a GOAWAY, and no password has crossed the network by then.
+    nghttp2_option_new(&plain_text_option);
+    nghttp2_option_set_no_closed_streams(plain_text_option, 1);
+    nghttp2_option_set_peer_max_concurrent_streams(plain_text_option, 0);
   }
   ~Callbacks() {
     nghttp2_session_callbacks_del(callbacks);
     nghttp2_option_del(option);
+    nghttp2_option_del(plain_text_option);
   }
   Callbacks(const Callbacks&) = delete;
   Callbacks& operator=(const Callbacks&) = delete;
 
   nghttp2_session_callbacks* callbacks = nullptr;
   nghttp2_option* option = nullptr;
+  nghttp2_option* plain_text_option = nullptr;
 };
 
-Session::Session(Loop& loop, const std::string& host, uint16_t port)
+Session::Session(Loop& loop, const std::string& host, uint16_t port, bool uses_tls)
     : loop_(loop),
       authority_(host.starts_with(kUnixPrefix) ? "localhost" : Address{.host = host, .port = port}.text()) {
   static const Callbacks kCallbacks;
-  const int failed = nghttp2_session_client_new2(&session_, kCallbacks.callbacks, this, kCallbacks.option);
+  const int failed = nghttp2_session_client_new2(&session_, kCallbacks.callbacks, this,
+                                                 uses_tls ? kCallbacks.option : kCallbacks.plain_text_option);
   ASSERT_CMP(failed, ==, 0);
   const std::array<nghttp2_settings_entry, 3> settings = {
       {{NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
@@ -731,6 +739,7 @@ void Session::flush() {
   if (!send_output()) return fail_connection("the connection broke");
   if (dead_) return;
   if (nghttp2_session_want_read(session_) == 0 && nghttp2_session_want_write(session_) == 0 && unsent_output_.empty()) {
+    if (requires_tls_) return fail_connection(goaway_text_, reason::kTlsRequired);
     return fail_connection("the server closes the connection");
   }
   socket_->read_next();
@@ -762,7 +771,7 @@ void Session::abandon() {
 
 std::shared_ptr<Http2Client> Http2Client::connect(Loop& loop, const std::string& host, uint16_t port,
                                                   const std::shared_ptr<const TlsContext>& tls) {
-  auto session = std::make_shared<Session>(loop, host, port);
+  auto session = std::make_shared<Session>(loop, host, port, tls != nullptr);
   session->connect(host, port, tls);
   return session;
 }
