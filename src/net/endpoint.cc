@@ -1,8 +1,6 @@
 #include "net/endpoint.h"
 
 #include <algorithm>
-#include <atomic>
-#include <cstdio>
 #include <cstdlib>
 #include <utility>
 
@@ -29,15 +27,6 @@ Result<Endpoint> parse_unix_endpoint(std::string_view text) {
   if (path.starts_with("//")) path.remove_prefix(2);  // etcdctl accepts this form.
   if (path.empty()) return fail(ErrorCode::kInvalidArgument, "endpoint '{}' is not unix:PATH", text);
   return Endpoint{.host = fmt::format("{}{}", kUnixPrefix, path), .wants_tls = false};
-}
-
-void warn_once_of_plain_text(const Endpoint& endpoint) {
-  static std::atomic_flag has_warned;
-  if (has_warned.test_and_set()) return;
-  const std::string line = fmt::format(
-      "conclave: warning: the endpoint {} is given with http://, so it gets passwords and data without TLS\n",
-      endpoint.text());
-  (void)std::fputs(line.c_str(), stderr);
 }
 
 Result<Endpoint> parse_tcp_endpoint(std::string_view text) {
@@ -106,8 +95,9 @@ Result<std::vector<Endpoint>> load_endpoints(std::string_view list, const TlsFil
   for (Endpoint& endpoint : endpoints) {
     if (endpoint.host.starts_with(kUnixPrefix)) continue;
     if (!endpoint.wants_tls.value_or(true)) {
-      warn_once_of_plain_text(endpoint);
-      continue;
+      return fail(ErrorCode::kInvalidArgument,
+                  "the endpoint http://{} asks for plain text, but a certificate or another endpoint asks for TLS",
+                  endpoint.text());
     }
     if (!tls) {
       ASSIGN_OR_RETURN(tls, RenewableTls::load(files, {std::string(kChannelProtocol)}));

@@ -43,7 +43,7 @@ struct Endpoint {
 // by commas or white space. It does not set `tls`. "unix:PATH" and "unix://PATH" yield the host "unix:PATH" and port 0,
 // and never use TLS.
 [[nodiscard]] Result<std::vector<Endpoint>> parse_endpoints(std::string_view list);
-// Parses the list and loads the TLS files. Any file and any https:// mean TLS for all that lack http://.
+// Parses the list and loads the TLS files. Any file and any https:// mean TLS for all, and rule out http://.
 [[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(std::string_view list, const TlsFiles& files);
 // Pins the endpoints to `cluster`, or to CONCLAVE_CLUSTER_ID if that is empty. Does nothing if both are empty.
 [[nodiscard]] Status pin_cluster(std::vector<Endpoint>& endpoints, std::string_view cluster);

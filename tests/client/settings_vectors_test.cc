@@ -49,7 +49,7 @@ Variables variables_of_case(const nlohmann::json& vector, const nlohmann::json& 
 
 // `message` is empty if the settings were accepted.
 void check_refusal(const nlohmann::json& vector, const std::string& message) {
-  const std::string error = vector.contains("tls_in_cpp") ? "" : vector.value("error", "");
+  const std::string error = vector.value("error", "");
   EXPECT_EQ(message.empty(), error.empty()) << message;
   EXPECT_TRUE(message.contains(error)) << message;
   EXPECT_FALSE(vector.contains("hides") && message.contains(vector.value("hides", ""))) << message;
@@ -80,7 +80,7 @@ void play_for_commands(const nlohmann::json& vector) {
     texts.push_back(endpoint.text());
     tls.push_back(endpoint.tls != nullptr);
   }
-  EXPECT_EQ(tls, vector.value("tls_in_cpp", std::vector<bool>(tls.size(), vector.value("tls", false))));
+  EXPECT_EQ(tls, std::vector<bool>(tls.size(), vector.value("tls", false)));
   EXPECT_EQ(texts, vector.value("endpoints", texts));
 }
 

@@ -4,7 +4,7 @@ import threading
 
 from harness import HOST, cluster, suite
 from harness.calls import call
-from harness.codes import PERMISSION, UNAVAILABLE
+from harness.codes import PERMISSION, UNAVAILABLE, USAGE
 from harness.proxy import Proxy, as_it_comes
 from harness.shell import LIMIT, Shell, wait_until
 
@@ -80,10 +80,12 @@ class Settings(Shell):
         self.environment |= {"CONCLAVE_USER": "root", "CONCLAVE_PASSWORD": "wrong\n"}
         self.refusal("kv", "get", "k", "--timeout", "60s", code=PERMISSION)
 
-    def test_tls_is_off_only_for_an_endpoint_that_says_so(self):
+    def test_tls_is_on_for_all_endpoints_or_for_none(self):
         (server,) = self.start_cluster().servers
         self.assertIn("TLS", self.refusal("kv", "put", "k", "v", "--endpoints", f"https://{HOST}:1 {server.endpoint}", code=UNAVAILABLE))
-        self.conclave("kv", "put", "k", "v", "--endpoints", f"http://{server.endpoint},https://{HOST}:1")
+        self.conclave("kv", "put", "k", "v", "--endpoints", f"http://{server.endpoint}")
+        mixed = f"http://{server.endpoint},https://{HOST}:1"
+        self.assertIn("asks for plain text", self.refusal("lock", "job", "--endpoints", mixed, "--", "true", code=USAGE))
 
     def test_the_ops_port_is_named(self):
         client, peer, ops = (f"{HOST}:{port}" for port in cluster.free_ports(3))

@@ -65,12 +65,6 @@ class Warnings(shell.Shell):
         self.assertNotIn("one voter", self.said("member", "rm", first, "--endpoints", leader.endpoint))
         self.assertIn("one voter is left", self.said("member", "rm", second, "--endpoints", leader.endpoint))
 
-    def test_plain_text_beside_tls(self):
-        plain = f"http://{self.start_cluster().endpoints}"
-        self.assertEqual(self.said("kv", "put", "a", "b", "--endpoints", plain), "")
-        both = f"{plain},https://127.0.0.1:{cluster.free_ports(1)[0]}"
-        self.assertEqual(self.said("lock", "job", "--endpoints", both, "--", "true").count("without TLS"), 1)
-
     def test_member_add_prints_the_lines_for_a_packaged_server(self):
         self.start_cluster()
         added = self.run_command(shell.CONCLAVE, "member", "add", f"r=127.0.0.1:{cluster.free_ports(1)[0]}", "--replica", "--zone", "b")
