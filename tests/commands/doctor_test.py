@@ -101,6 +101,18 @@ class Doctor(Shell):
         with tarfile.open(self.directory / name) as archive:
             return {each.name.removeprefix("conclave-debug/"): archive.extractfile(each).read().decode() for each in archive}
 
+    def test_a_bundle_lacks_the_note_of_a_librarys_lock(self):
+        server = self.start_cluster().servers[0]
+        session = {"session": "7", "secret": encoded("0123456789abcdef")}
+        call(server, "/v1/session/open", **session, ttl_ms=60000, description="shop.py")
+        call(server, "/v1/lock/acquire", identity={**session, "incarnation": 1, "sequence": 1},
+             acquire={"names": ["l"], "note": "SECRET (a note)"})
+        self.assertIn("shop.py (SECRET", self.conclave("locks"))
+        self.conclave("debug", "bundle", "b.tar.gz")
+        files = self.unpack("b.tar.gz")
+        self.assertIn('"holder":"shop.py"', files["locks.json"])
+        self.assertEqual([file for file, text in files.items() if "SECRET" in text], [])
+
     def test_a_bundle_has_every_server_and_no_secret(self):
         cluster = self.start_cluster(3, tls=True)
         tls = cluster.tls

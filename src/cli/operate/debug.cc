@@ -1,5 +1,5 @@
 // Implements `conclave debug bundle`, which collects what a bug report needs. It never reads a key's value, and leaves
-// out the published values and command lines of clients, which may contain secrets.
+// out the published values, notes and command lines of clients, which may contain secrets.
 #include <algorithm>
 #include <cctype>
 #include <map>
@@ -38,10 +38,20 @@ std::string strip_command_line(std::string text) {
   return text;
 }
 
+// The finding of a long wait ends with "which is held by CLIENT (NOTE)".
+std::string strip_note(const v1::Finding& finding) {
+  const std::string& text = finding.text();
+  return finding.name() == "long_wait" ? text.substr(0, text.find(" (", text.find("which is held by"))) : text;
+}
+
 void redact(Row& row) {
+  const auto note = std::ranges::find(row, "note", &Field::name);
+  // A lock's holder is shown as "CLIENT (NOTE)".
+  const std::string shown_note = note == row.end() ? "" : fmt::format(" ({})", note->text);
   std::erase_if(row, [](const Field& field) { return field.name.starts_with("value") || field.name == "note"; });
   for (Field& field : row) {
     if (field.name == "holder" || field.name == "leader" || field.name == "client") {
+      if (field.text.ends_with(shown_note)) field.text.resize(field.text.size() - shown_note.size());
       field = text_field(field.name, strip_command_line(field.text));
     }
   }
@@ -154,7 +164,7 @@ class Bundle {
   void collect_diagnosis() {
     Outcome<Diagnosis> diagnosis = diagnose(cluster_, diagnosis::kDefaultLongWait);
     if (!diagnosis) return record_missing("doctor.txt", diagnosis.error().message);
-    for (v1::Finding& finding : diagnosis->findings) finding.set_text(strip_command_line(finding.text()));
+    for (v1::Finding& finding : diagnosis->findings) finding.set_text(strip_command_line(strip_note(finding)));
     add("doctor.txt", as_text(*diagnosis));
   }
 
