@@ -184,7 +184,9 @@ std::expected<void, Error> Client::elect(const std::string& name, const std::str
       }
     }
     if (session) {
-      auto term = session->campaign(name, value, {.priority = options.priority, .cancel = options.stop});
+      auto term = session->campaign(
+          name, value,
+          {.priority = options.priority, .cancel = options.stop, .stop_in_jeopardy = options.stop_in_jeopardy});
       if (term) {
         length = kElectBackoffMin;
         const Next next = body(*term);

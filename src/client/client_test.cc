@@ -113,7 +113,7 @@ TEST_F(ClientTest, AServerThatRenewsNothingIsLeft) {
 
 TEST_F(ClientTest, WithoutAnswersASessionIsInJeopardyAndThenExpired) {
   Session session = open({.ttl = 1s, .jeopardy_max = 300ms});
-  auto hold = session.lock("a");
+  auto hold = session.lock("a", {.stop_in_jeopardy = false});
   ASSERT_TRUE(hold);
   EXPECT_TRUE(hold->is_held());
   cluster.set_silent(true);
@@ -204,10 +204,12 @@ TEST_F(ClientTest, CallbacksOutliveAnExceptionAndEndBeforeTheirSession) {
 
 TEST_F(ClientTest, JeopardyMayEndWell) {
   Session session = open({.ttl = 1s});
-  auto stopped = session.lock("stopped", {.stop_in_jeopardy = true});
-  auto kept = session.lock("kept");
+  auto stopped = session.lock("stopped");
+  auto term = session.campaign("term", "");
+  auto kept = session.lock("kept", {.stop_in_jeopardy = false});
   cluster.set_silent(true);
   EXPECT_TRUE(wait_for_stop(stopped->stop_token()));
+  EXPECT_TRUE(wait_for_stop(term->stop_token()));
   EXPECT_FALSE(kept->is_held());
   cluster.set_silent(false);
   EXPECT_TRUE(kept->wait_held(kWaitTimeout));
@@ -216,9 +218,18 @@ TEST_F(ClientTest, JeopardyMayEndWell) {
   EXPECT_EQ(kept->release(), HeldEnd::kReleased);
 }
 
+TEST_F(ClientTest, ALeaderThatIsCutOffIsStoppedWhenTheJeopardyBegins) {
+  EXPECT_TRUE(client.elect("e", "", {.session = {.ttl = 1s, .jeopardy_max = 1h}}, [&](Term& term) {
+    cluster.set_silent(true);
+    EXPECT_TRUE(wait_for_stop(term.stop_token()));
+    cluster.set_silent(false);
+    return Next::kEnd;
+  }));
+}
+
 TEST_F(ClientTest, WhatAResumedSessionLostIsNeverHeldAgain) {
   Session session = open({.ttl = 1s});
-  auto hold = session.lock("a");
+  auto hold = session.lock("a", {.stop_in_jeopardy = false});
   cluster.set_silent(true);
   EXPECT_TRUE(states.wait_for(State::kJeopardy));
   cluster.lose("a", v1::Lost::DELETED);  // The client is not notified.

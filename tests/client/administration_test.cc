@@ -270,7 +270,7 @@ TEST_F(AdministrationOnAServerTest, AnOwnerThatDoesNothingIsForcedWhenItsTimeIsO
 TEST_F(AdministrationOnAServerTest, AfterItsTimeoutNothingIsForced) {
   constexpr auto kTtl = 2s;
   Session session = open("host a", kTtl);
-  auto hold = session.lock(name);
+  auto hold = session.lock(name, {.stop_in_jeopardy = false});
   ASSERT_TRUE(hold);
   EXPECT_EQ(reason_of(client.force_release(name, hold->token(), {.timeout = kTtl / 2})),
             "outcome unknown UNKNOWN_OUTCOME");

@@ -289,7 +289,6 @@ class Driver {
   std::expected<Hold, Error> acquire(const std::string& name, const json& command, SharedSession& session) {
     const LockOptions options{.timeout = milliseconds(command.value("wait_ms", 0)),
                               .cancel = closing_.get_token(),
-                              .stop_in_jeopardy = true,
                               .at_once = command.value("shared", false) ? kShared : command.value("at_once", 1U)};
     for (;;) {
       // A session takes one slot at most.

@@ -23,7 +23,7 @@ int main(int argc, char** argv) {
     std::printf("no session: %s\n", session.error().message.c_str());
     return 1;
   }
-  auto hold = session->lock(argv[2]);
+  auto hold = session->lock(argv[2], {.stop_in_jeopardy = false});
   if (!hold) {
     std::printf("no lock: %s\n", hold.error().message.c_str());
     return 1;

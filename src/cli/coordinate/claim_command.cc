@@ -246,6 +246,7 @@ std::expected<void, Failure> ClaimCommand::open_session() {
 std::expected<Claim, client::Error> ClaimCommand::request_claim(std::optional<Failure>& ended) {
   client::LockOptions options{.lock_delay = milliseconds_of(arguments_.lock_delay),
                               .note = arguments_.note,
+                              .stop_in_jeopardy = false,  // The supervisor has deadlines of its own.
                               .at_once = arguments_.is_shared ? client::kShared : arguments_.at_once};
   const client::LockOptions try_options = options;
   if (arguments_.try_once) return as_claim(session_->try_lock(arguments_.name, try_options));
@@ -262,7 +263,11 @@ std::expected<Claim, client::Error> ClaimCommand::request_claim(std::optional<Fa
   };
   if (const auto& candidacy = arguments_.candidacy) {
     session_->campaign(arguments_.name, candidacy->value,
-                       {.priority = candidacy->priority, .timeout = options.timeout, .cancel = options.cancel}, done);
+                       {.priority = candidacy->priority,
+                        .timeout = options.timeout,
+                        .cancel = options.cancel,
+                        .stop_in_jeopardy = false},
+                       done);
   } else {
     session_->lock(arguments_.name, std::move(options), done);
   }

@@ -60,7 +60,8 @@ std::expected<void, Error> write_while_held(Client& client, const PeriodRecord& 
     if (written || written.error().kind == ErrorKind::kLost ||
         (is_permanent(written.error()) && !is_from_proxy(written.error())) || !hold.is_held())
       return written;
-    sleep_until(wall_clock_now() + kPeriodRetryDelay, hold.stop_token());
+    // The hold's token stays fired after a jeopardy that has ended well, and this loop would then spin.
+    sleep_until(wall_clock_now() + kPeriodRetryDelay, {});
   }
 }
 

@@ -308,6 +308,8 @@ bool SessionManager::hold(const std::shared_ptr<HeldState>& held) {
     if (!managed->core.holds(claim.name, claim.token)) return false;
   }
   managed->held.add(held);
+  // A grant that was on its way when the jeopardy began would otherwise miss the signal.
+  if (managed->core.state() == SessionState::kJeopardy) held->on_jeopardy();
   return true;
 }
 

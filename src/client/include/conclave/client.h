@@ -66,6 +66,7 @@ struct ElectOptions {
   std::stop_token stop{};
   // Called for each failure after which the loop will retry.
   std::function<void(const Error& error)> on_error{};
+  bool stop_in_jeopardy = true;  // as in LockOptions
 };
 
 // Client is thread-safe and move-only. Sessions and locks may outlive it, but they are no longer held then.

@@ -12,7 +12,7 @@ struct CampaignOptions {
   int32_t priority = 0;
   std::chrono::milliseconds timeout{0};  // zero waits until elected or cancelled
   std::stop_token cancel{};
-  bool stop_in_jeopardy = false;
+  bool stop_in_jeopardy = true;  // as in LockOptions
   std::chrono::milliseconds release_timeout{5000};
   std::function<void(HeldEnd)> on_end{};
 };

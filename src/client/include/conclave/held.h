@@ -62,10 +62,10 @@ class Held {
   // Waits up to `at_most` while the session is in jeopardy. Fails with kLost if the claim is lost, or with kNotApplied
   // (IN_JEOPARDY) if that is still undecided.
   [[nodiscard]] std::expected<void, Error> wait_held(std::chrono::milliseconds at_most) const;
-  // The token fires when the claim is lost, when the session ends or stays in jeopardy too long, or when a release
-  // begins. It does not fire at the start of jeopardy unless stop_in_jeopardy is set; is_held() is false then, but may
-  // become true again. It waits for no other callback, so its stop callbacks run on a thread of their own, or on the
-  // releasing thread.
+  // The token fires when the session gets into jeopardy or ends, when the claim is lost, or when a release begins.
+  // With stop_in_jeopardy turned off, jeopardy fires it only after `jeopardy_max`; is_held() is false meanwhile, but
+  // may become true again. It waits for no other callback, so its stop callbacks run on a thread of their own, or on
+  // the releasing thread.
   [[nodiscard]] std::stop_token stop_token() const;
   // Returns one guard for each name.
   [[nodiscard]] std::vector<Guard> guards() const;

@@ -20,8 +20,9 @@ struct LockOptions {
   // Lets a session that holds a single lock reentrantly acquire it again; the last Hold releases it. Without this
   // option, a second lock() call waits until the first Hold is released.
   bool reentrant = false;
-  // Fires the stop token as soon as jeopardy begins, for work that must never continue while the lock is in doubt.
-  bool stop_in_jeopardy = false;
+  // Fires the stop token as soon as jeopardy begins. Turn this off only for work that pauses in an outage, by calling
+  // wait_held() before each step: its token may fire long after another client has got the lock.
+  bool stop_in_jeopardy = true;
   // How long a release waits for the server before it reports kUnknown.
   std::chrono::milliseconds release_timeout{5000};
   // Receives the outcome of a release by the destructor or an assignment.
