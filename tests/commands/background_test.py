@@ -106,7 +106,8 @@ class Background(shell.Shell):
         self.assertRegex(worker.wait_for("exited with code 0"), NAMES_IT)
 
     def test_a_member_leaves_before_its_work_has_ended(self):
-        member = self.start("group", "join", "g", "m", *PATIENT, "--", "sh", "-c", f"conclave group wait g --members 1; {ENDLESS}; echo over")
+        script = f"conclave group wait g --members 1; {ENDLESS}; echo over"
+        member = self.start("group", "join", "g", "m", *PATIENT, "--", "sh", "-c", script)
         member.wait_for("over")
         self.conclave("group", "wait", "g", "--members", "0")
         self.assertTrue(is_alive(int((self.directory / "pid").read_text())))

@@ -126,8 +126,8 @@ class Windows(Slips):
         for name in "client-me.pem", "client-me.key":
             resave(name)
         # The files are read before the connection is refused.
-        self.refusal("kv", "get", "k", "--endpoints", f"https://{HOST}:{cluster.free_ports(1)[0]}", "--cacert", "ca.pem", "--cert", "client-me.pem",
-                     "--key", "client-me.key", code=UNAVAILABLE)
+        self.refusal("kv", "get", "k", "--endpoints", f"https://{HOST}:{cluster.free_ports(1)[0]}", "--cacert", "ca.pem",
+                     "--cert", "client-me.pem", "--key", "client-me.key", code=UNAVAILABLE)
 
     def test_a_value_may_hold_anything(self):
         for words in (("kv", "put", "key", "\ufeffa\r"), ("kv", "txn", "--put", "key=\ufeffa\r"), ("queue", "put", "q", "\ufeffa\r"),
