@@ -25,10 +25,10 @@ using std::chrono::seconds;
 
 constexpr Duration kRecoveryStep = milliseconds(5);
 constexpr uint64_t kStepsPerSecond = 200;
-// The wait that docs/operate/backup.md asks for.
-constexpr Duration kDocumentedWait = RecoveryClient::kTtlMax + RecoveryClient::kLockDelayMax;
+// After this time, no client trusts what the old cluster has granted.
+constexpr Duration kTrustMax = RecoveryClient::kTtlMax + RecoveryClient::kLockDelayMax;
 // Enough for the last fault to end, for an election, and for every old session to expire.
-constexpr Duration kCalmTime = seconds(20);
+constexpr Duration kCalmTime = seconds(20) + kTrustMax;
 
 class RecoveryRun final : private env::Clock {
  public:
@@ -142,9 +142,13 @@ class RecoveryRun final : private env::Clock {
     administrator_.count_features("restores", *state);
     region_.reset();
     for (RecoveryClient& client : clients_) client.note_disaster();
-    run_for(kDocumentedWait, false);
+    // Either the cluster's pause covers the clients' TTLs, or the operator waits as docs/operate/backup.md asks.
+    const bool has_waited = random_.coin();
+    ++result_.counts[has_waited ? "restores after a wait" : "restores without a wait"];
+    if (has_waited) run_for(kTrustMax, false);
     check_.note_restore(now_, *state);
     node::retire_sessions(*state);
+    node::pause_grants(*state, has_waited ? Duration(milliseconds(500)) : kTrustMax);
     node::forget_members(state->tables());
     if (state->system_record(node::kUpkeepRecordKey) != nullptr) check_.violate("a restore has kept permits or swaps");
     state->bump_revision(wall_milliseconds() * 1000 - state->revision().value());
@@ -189,7 +193,7 @@ void add_recovery_suite() {
              .expected_counts = {"claims inherited", "losses heard while riding out", "promotions of the standby",
                                  "recoveries from a voter", "restores of a backup", "sources that were stale",
                                  "restores with access control", "restores with limits", "restores with a schedule",
-                                 "restores after a swap", "restores during a permit"}});
+                                 "restores after a swap", "restores during a permit", "restores without a wait"}});
 }
 
 }  // namespace conclave::sim

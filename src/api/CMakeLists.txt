@@ -14,7 +14,7 @@ conclave_library(conclave_api
     admission/fair_writes.cc admission/limiter.cc native/inspection.cc service.cc
     monitoring/grpc_services.cc monitoring/chart_samples.cc namespaces/namespace_calls.cc native/groups.cc native/key_usage.cc
     native/session_adoptions.cc native/session_stream_calls.cc native/session_streams.cc native/sessions.cc native/sessions_host.cc
-    native/group_feed.cc admission/classification.cc admission/move_guard.cc json/batch.cc json/plain_json.cc
+    native/group_feed.cc admission/classification.cc admission/move_guard.cc admission/grant_pause.cc json/batch.cc json/plain_json.cc
     cluster/upkeep_calls.cc
     timeline/timeline.cc timeline/timeline_call.cc
     call/sliced_call.cc etcd/measured_read.cc admission/credits.cc call/watch_heartbeat.cc admission/output_budget.cc

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cctype>
 
+#include "api/admission/grant_pause.h"
 #include "api/admission/limiter.h"
 #include "api/gate/reserved.h"
 #include "base/base64.h"
@@ -135,6 +136,7 @@ Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& c
   if (check.lease_keys() && node::feature_level(keyspace).value_or(0) >= kLeaseOwnerCheckFeatureLevel)
     permit->lease_caller_ = check.namespace_id().is_set() ? check.namespace_id() : keyspace::kCallerInDefault;
   if (is_reserved(keyspace, proposal)) return std::unexpected(ErrorId::kReservedKeys);
+  if (is_paused_grant(keyspace, proposal.kind, proposal.canonical)) return std::unexpected(ErrorId::kGrantsPaused);
   if (!accounts_.has_namespaces() && memory_.pressure() == MemoryPressure::kNone &&
       alarms_.admits_any(keyspace, proposal.canonical.size(), permit->charge_)) {
     return permit;

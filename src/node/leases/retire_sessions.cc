@@ -14,6 +14,7 @@
 #include "coordination/common/claim_record.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/common/recipe.h"
+#include "coordination/common/retired_sessions.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "keyspace/commands/command.h"
@@ -92,6 +93,15 @@ void retire_sessions(keyspace::Keyspace& keyspace) {
     session.secret_hash = {};
     tables.open_session(std::move(session));
   }
+}
+
+void pause_grants(keyspace::Keyspace& keyspace, Duration length) {
+  LeaseId lease;
+  for (uint64_t salt = 0; !lease.is_set() || keyspace.lease(lease); ++salt)
+    lease = coordination::derive_internal_lease_id(LeaseId(), keyspace.applied(), salt);
+  coordination::CommandBuilder command;
+  command.grant(lease, to_milliseconds(length)).put_record(coordination::kGrantPauseRecordKey, {}, lease);
+  apply_now(keyspace, command);
 }
 
 }  // namespace conclave::node

@@ -4,6 +4,7 @@
 #include <array>
 #include <filesystem>
 
+#include "coordination/common/retired_sessions.h"
 #include "coordination/schedule/schedule_records.h"
 #include "env/posix/clock.h"
 #include "env/posix/disk.h"
@@ -18,9 +19,9 @@
 namespace conclave::server {
 namespace {
 
-// Earlier releases prepare another state from the same source: they keep the old members' records. With another id,
-// their directories are never taken for ours.
-constexpr uint64_t kPreparedClusterSalt = 0x7265'7469'7265'6422;
+// Earlier releases prepare another state from the same source: they do not pause grants. With another id, their
+// directories are never taken for ours.
+constexpr uint64_t kPreparedClusterSalt = 0x7265'7469'7265'6423;
 
 // Somebody may have put other files into the directory of an interrupted restore, such as the backup.
 bool is_written_by_restore(std::string_view name) {
@@ -66,6 +67,7 @@ Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewSe
   RebuiltCluster begun{.index = old.last.index, .revision_before = keyspace.revision().value()};
   begun.has_keys = keyspace.store().tree().totals({.kind = keyspace::KeyRange::Kind::kFrom}).live_keys > 0;
   node::retire_sessions(keyspace);
+  node::pause_grants(keyspace, coordination::kGrantPause);
   node::forget_members(keyspace.tables());
   coordination::mark_schedules_as_restored(keyspace.tables());
   ASSIGN_OR_RETURN(begun.revision, first_revision({.saved_revision = keyspace.revision().value(),
