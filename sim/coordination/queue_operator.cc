@@ -65,7 +65,8 @@ void QueueOperator::call_queue_method(size_t node, const std::string& queue, con
     v1::PurgeQueue request;
     request.set_queue(queue);
     context_.queues.ownership.note_purge_requested(queue);
-    cluster.call(node, "/conclave.v1.Queues/Purge", request);
+    request.set_forget_done(true);
+    cluster.call(node, "/conclave.v1.Queues/PurgeSome", request);
   } else if (draw < 17) {
     v1::DeleteQueue request;
     request.set_name(queue);

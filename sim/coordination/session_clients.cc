@@ -230,8 +230,9 @@ void SessionClients::delete_everything() {
   for (const std::string& queue : queues_with_done_names) {
     v1::PurgeQueue request;
     request.set_queue(queue);
+    request.set_forget_done(true);
     queue_checks_.ownership.note_purge_requested(queue);
-    cluster.call(cluster.pick_server(), "/conclave.v1.Queues/Purge", request);
+    cluster.call(cluster.pick_server(), "/conclave.v1.Queues/PurgeSome", request);
   }
   for (const std::string& prefix : prefixes) {
     if (context_.random.chance(1, 4)) continue;

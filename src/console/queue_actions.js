@@ -138,16 +138,14 @@ export function purge({ name, waiting, later }) {
 		content: [
 			h('p', 'This deletes ', h('strong', plural(toNumber(waiting) + toNumber(later), 'task')),
 				' and any that arrive before you confirm. It cannot be undone. Running and dead tasks are kept.'),
-			h('p', 'It also forgets the names and results of the tasks that are done, so a unique task that is enqueued again will run again.'),
-			tickField('keep', 'Keep the names and results of done tasks'),
+			tickField('forget', 'Also forget the names and results of done tasks, so that they can run again'),
 		],
 		mustType: name,
 		verb: 'Purge',
-		command: ({ keep }) => command(keep ? 'queue purge --keep-names' : 'queue purge', name),
-		async run({ keep }, signal, report) {
-			const { tasks, names } = keep
-				? await runPass('purge_some', { queue: name, keep_done: true }, signal, report)
-				: await runPass('purge', { queue: name }, signal, report);
+		command: ({ forget }) => command(forget ? 'queue purge --forget-names' : 'queue purge', name),
+		async run({ forget }, signal, report) {
+			const request = { queue: name, keep_done: !forget, forget_done: Boolean(forget) };
+			const { tasks, names } = await runPass('purge_some', request, signal, report);
 			return `Deleted ${plural(tasks, 'task')} from ${name}${names ? `, and forgot ${plural(names, 'name')} of done tasks` : ''}.`;
 		},
 	});

@@ -81,14 +81,15 @@ class Mending(WithAQueue):
         self.assertIn("skipped 1 dead task", self.conclave("queue", "retry", "q", "--all"))
         self.assertEqual(self.listed(), [])
 
-    def test_a_purge_says_that_it_forgets_names_and_can_keep_them(self):
+    def test_a_purge_keeps_names_unless_it_is_told_to_forget_them(self):
         self.conclave("queue", "set", "q", "--unique-for", "1h")
         self.end("nightly", "done")
-        self.assertNotIn("forgot", self.conclave("queue", "purge", "q", "--keep-names"))
+        for flags in [], ["--keep-names"]:
+            self.assertNotIn("forgot", self.conclave("queue", "purge", "q", *flags))
         done = self.json("queue", "show", "q", "nightly")
         self.assertEqual(done["state"], "DONE")
         self.assertLessEqual(int(done["due_in_ms"]), 3_600_001)
-        self.assertIn("forgot the names of 1 done task", self.conclave("queue", "purge", "q"))
+        self.assertIn("forgot the names of 1 done task", self.conclave("queue", "purge", "q", "--forget-names"))
         self.refusal("queue", "show", "q", "nightly", code=FALSE)
 
     def test_a_purge_of_a_busy_queue_ends_and_cuts_off_no_task(self):

@@ -119,16 +119,15 @@ pageTest('a deletion names its count first, and spares other errors and tasks th
   assert.deepEqual(await tasksOf('mail.dead'), ['other', 'since']);
 });
 
-pageTest('a purge says that it forgets the names of done tasks, and can keep them', async (page) => {
+pageTest('a purge keeps the names of done tasks unless it is told to forget them', async (page) => {
   await cluster.call('/v1/queue/create', { name: 'once', settings: { unique_for_ms: HOUR_MS } });
   await worker.enqueue('once', 'finished');
   await worker.endNextTask('once', 'done');
   const purge = async (keepsNames, outcome) => {
     await worker.enqueue('once', 'waiting');
     await click(page, 'Purge: once');
-    await expectText(page.getByRole('dialog'), 'forgets the names and results of the tasks that are done');
-    await page.getByLabel('Keep the names').setChecked(keepsNames);
-    assert.equal((await wordsOfCommand(page)).includes('--keep-names'), keepsNames);
+    if (!keepsNames) await page.getByLabel('Also forget the names').check();
+    assert.equal((await wordsOfCommand(page)).includes('--forget-names'), !keepsNames);
     await page.getByLabel('to confirm').fill('once');
     await click(page, 'Purge');
     await expectText(page.getByRole('status'), outcome);

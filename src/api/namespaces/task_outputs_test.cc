@@ -139,7 +139,7 @@ TEST_F(TaskOutputsTest, AnOutcomeIsNeverThatOfAnEarlierTask) {
   enqueue("t");
   finish("third");
   EXPECT_EQ(outcome_of("t"), "third");
-  EXPECT_EQ(ask("Purge", "queue: 'a/q'"), "OK");
+  EXPECT_EQ(ask("PurgeSome", "queue: 'a/q' forget_done: true"), "OK");
   EXPECT_TRUE(outcome_of("t").contains("NO_TASK"));
 }
 

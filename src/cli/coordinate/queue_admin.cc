@@ -29,6 +29,7 @@ struct Arguments : QueueArguments {
   bool all = false;
   bool dead = false;
   bool keeps_names = false;
+  bool forgets_names = false;
   bool skips_confirmation = false;
   std::optional<std::string> error;
 };
@@ -147,7 +148,7 @@ client::PassOptions pass_options(const Arguments& arguments) {
   return {.timeout = milliseconds_of(arguments.has_timeout ? arguments.common.timeout : Duration()),
           .on_progress = [progress = std::make_shared<PassProgress>()](int64_t tasks) { progress->set(tasks); },
           .error_contains = arguments.error.value_or(""),
-          .keep_done = arguments.keeps_names};
+          .keep_done = !arguments.forgets_names};
 }
 
 Outcome<> run_retry(const Arguments& arguments, client::Client& client) {
@@ -209,7 +210,7 @@ Outcome<> run_purge(const Arguments& arguments, client::Client& client) {
   fmt::print("deleted {}{}\n", format_count(purged.tasks, noun),
              purged.running == 0 ? "" : "; kept " + format_count(purged.running, "running task"));
   if (purged.forgotten_names > 0) {
-    fmt::print("forgot the names of {}, which can now be put and run again; --keep-names would have kept them\n",
+    fmt::print("forgot the names of {}, which can now be put and run again\n",
                format_count(purged.forgotten_names, "done task"));
   }
   return {};
@@ -278,11 +279,13 @@ void add_queue_cleanup_verbs(const Command& queue) {
   add_error_flag(retry, *arguments, "retry only the dead tasks whose error contains this text");
   add_verb(queue, arguments, "cancel", "delete one task in any state, and stop it if it runs", &run_cancel)
       .add_required("TASK", arguments->task, task);
-  const Command purge = add_verb(
-      queue, arguments, "purge",
-      "delete the tasks that are not running, and forget the names and results of those that are done", &run_purge);
+  const Command purge = add_verb(queue, arguments, "purge", "delete the tasks that are not running", &run_purge);
   purge.add_switch("--dead", arguments->dead, "delete the dead tasks instead");
-  purge.add_switch("--keep-names", arguments->keeps_names, "keep the names and results of the tasks that are done");
+  purge.add_switch("--keep-names", arguments->keeps_names,
+                   "keep the names and results of the tasks that are done (the default)");
+  purge.add_switch("--forget-names", arguments->forgets_names, "forget them too, so that those tasks can run again");
+  purge.forbid_together("--forget-names", "--keep-names");
+  purge.forbid_together("--forget-names", "--dead");
   add_error_flag(purge, *arguments,
                  "with --dead, delete only those whose error contains this text; it counts them and asks first");
   purge.add_switch("-y,--yes", arguments->skips_confirmation, "do not ask first; --error needs it outside a terminal");

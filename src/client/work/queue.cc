@@ -254,7 +254,6 @@ std::expected<Purged, Error> Client::purge_queue(const std::string& queue, const
   v1::PurgeQueue request;
   request.set_queue(queue);
   request.set_error_contains(options.error_contains);
-  request.set_keep_done(options.keep_done);
   if (options.confirm) {
     request.set_count_only(true);
     const auto counted =
@@ -264,9 +263,9 @@ std::expected<Purged, Error> Client::purge_queue(const std::string& queue, const
     request.set_count_only(false);
     request.set_cursor(counted->counted_cursor());
   }
-  const auto sum = options.keep_done || options.confirm || !options.error_contains.empty()
-                       ? run_pass(*io_, rpc::queues::kPurgeSome, rpc::queues::kPurgeSome, request, options)
-                       : run_pass(*io_, rpc::queues::kPurge, rpc::queues::kPurgeMore, request, options);
+  request.set_keep_done(options.keep_done);
+  request.set_forget_done(!options.keep_done);
+  const auto sum = run_pass(*io_, rpc::queues::kPurgeSome, rpc::queues::kPurgeSome, request, options);
   if (!sum) return std::unexpected(sum.error());
   return Purged{.tasks = sum->tasks(), .running = sum->running(), .forgotten_names = sum->forgotten_names()};
 }

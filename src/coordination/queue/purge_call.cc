@@ -1,7 +1,7 @@
 // Implements Purge as a pass (pass_call.h).
 //
-// The names that are remembered as done go first, because their records do not tell whether they are older than the
-// cut-off.
+// If the names that are remembered as done are to be forgotten, they go first, because their records do not tell
+// whether they are older than the cut-off.
 //
 // A step requires that none of its tasks has started. Busy workers may be taking just those, and would fail every step.
 // So after a conflict the purge skips ahead of them, deletes what they would take next, and sweeps again for the rest.
@@ -29,14 +29,16 @@ class PurgeQueueCall final : public PassCall<v1::PurgeQueue, v1::QueuePurged> {
   using PassCall::PassCall;
 
  protected:
-  [[nodiscard]] bool selects() const override {
-    return request().keep_done() || request().count_only() || !request().error_contains().empty();
+  [[nodiscard]] bool selects() const override { return request().forget_done() || must_keep_done(); }
+  [[nodiscard]] bool check_request() override {
+    return check(!request().forget_done() || !must_keep_done(),
+                 "a purge that forgets the tasks that are done cannot keep them, select by an error or only count");
   }
   bool add_step(Progress& next, CommandBuilder& command) override {
-    if (selects() && next.cursor.phase == Phase::kRecords) next.cursor.phase = Phase::kKeys;
+    if (!request().forget_done() && next.cursor.phase == Phase::kRecords) next.cursor.phase = Phase::kKeys;
     if (next.cursor.phase == Phase::kKeys) return add_tasks(next.cursor, next.counts, command);
     if (next.cursor.phase == Phase::kResults) {
-      if (!selects()) return add_results(next.cursor, command);
+      if (request().forget_done()) return add_results(next.cursor, command);
       next.cursor.phase = Phase::kDone;
       return false;
     }
@@ -62,6 +64,9 @@ class PurgeQueueCall final : public PassCall<v1::PurgeQueue, v1::QueuePurged> {
   }
 
  private:
+  [[nodiscard]] bool must_keep_done() const {
+    return request().keep_done() || request().count_only() || !request().error_contains().empty();
+  }
   [[nodiscard]] static size_t step_size_of(const PassCursor& cursor) {
     return kTasksPerStep >> std::min(cursor.sweep, kLastPurgeSweep);
   }
@@ -101,7 +106,8 @@ class PurgeQueueCall final : public PassCall<v1::PurgeQueue, v1::QueuePurged> {
       ++cursor.sweep;
       return;
     }
-    cursor.phase = selects() || host().feature_level() < kJobsFeatureLevel ? Phase::kDone : Phase::kResults;
+    const bool has_results = request().forget_done() && host().feature_level() >= kJobsFeatureLevel;
+    cursor.phase = has_results ? Phase::kResults : Phase::kDone;
     counts.set_running(static_cast<int64_t>(queues().summary(queue()).value_or(Queues::Summary()).running));
   }
   // A caller may be about to read the result of a task that has finished since the purge began.

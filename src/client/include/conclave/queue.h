@@ -230,7 +230,7 @@ struct Retried {
 };
 struct Purged {
   int64_t tasks = 0;
-  int64_t running = 0;  // the tasks that stayed
+  int64_t running = 0;          // the tasks that stayed
   int64_t forgotten_names = 0;  // of unique tasks that were done, and can now be enqueued again
 };
 // A purge or a retry is one pass over the queue, in many requests that each have the client's `request_timeout`. If it
@@ -242,7 +242,8 @@ struct PassOptions {
   // Servers up to release 0.6 refuse the following with NOT_YET.
   // A purge deletes only the tasks whose last error contains this text, and a retry takes only such dead tasks.
   std::string error_contains{};
-  bool keep_done = false;  // a purge keeps the names and the results of the tasks that are done
+  // If false, a purge also forgets the names and the results of the tasks that are done, so that they can run again.
+  bool keep_done = true;
   // A purge first counts its tasks, and goes on only if this returns true. It then spares those that came since.
   std::function<bool(int64_t tasks)> confirm{};
 };
