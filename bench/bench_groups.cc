@@ -171,7 +171,7 @@ int run(const std::string& servers, size_t members, size_t watchers, size_t roun
     // Kill one session, which has the same effect as its expiry.
     const size_t victim = round;
     const Instant killed = clock.now();
-    ASSERT(clients[0].kill_session(sessions[victim]->id()));
+    ASSERT(clients[0].kill_session(sessions[victim]->id(), {.now = true}));
     const std::vector<Instant> told = watching.wait_for_view(view->number + 1);
     ends.push_back(milliseconds_between(killed, told[told.size() * 99 / 100]));
     fmt::print(

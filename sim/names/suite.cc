@@ -117,7 +117,12 @@ class NestedNames final : public Workload {
     const Credentials holders = cluster_.caller();
     if (has_team_) cluster_.caller() = {.certificate = random_.chance(1, 3) ? kTeamGuest : kTeamColleague};
     const std::string by = has_team_ ? " broken by " + cluster_.caller().certificate : " broken";
-    if (victim.role.kind == HolderRole::Kind::kElection && other.role.name == victim.role.name) {
+    if (victim.role.kind != HolderRole::Kind::kEtcdLock && random_.chance(1, 4)) {
+      // The other one may be waiting, and be granted its claim in the middle of the break.
+      v1::BreakSession request;
+      request.set_session(random_.coin() || other.lease <= 0 ? victim.lease : other.lease);
+      call = cluster_.call(node, "/conclave.v1.Sessions/Break", request, count_if_ok("sessions" + by));
+    } else if (victim.role.kind == HolderRole::Kind::kElection && other.role.name == victim.role.name) {
       v1::BreakTerm request;
       request.set_name(victim.role.name);
       request.set_token(victim.token);
@@ -218,7 +223,7 @@ void add_names_suite() {
              .expected_counts = {"batches of older keys", "clashes refused", "deaf holders broken", "leases taken away",
                                  "puts of claims", "tasks put", "terms broken", "willing holders broken",
                                  "deaf holders broken by deploy", "terms broken by deploy",
-                                 "willing holders broken by guest"},
+                                 "willing holders broken by guest", "sessions broken", "sessions broken by deploy"},
              .default_last_seed = 100});
 }
 

@@ -201,6 +201,8 @@ std::vector<Method> make_methods() {
       {"/conclave.v1.Sessions/Describe", inspection<coordination::kDescribeSession>,
        needs::or_monitor<needs::describe_session>, kExempt, kReadOnly},
       {"/conclave.v1.Sessions/List", inspection<coordination::kListSessions>, needs::user, kExempt, kReadOnly},
+      {"/conclave.v1.Sessions/Break", inspection<coordination::kBreakSession>, needs::break_session, kCoordination,
+       kAudited},
       {"/conclave.v1.Sessions/Kill", inspection<coordination::kKillSession>, needs::kill_session, kCoordination,
        kAudited},
 

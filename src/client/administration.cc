@@ -15,8 +15,16 @@ namespace {
 using namespace std::chrono_literals;
 using std::chrono::milliseconds;
 
-// A forced release gives the holder one TTL to release. The default timeout allows this long, which covers most TTLs.
-constexpr milliseconds kDefaultHolderGracePeriod = 60s;
+// A break can take two TTLs and a lock delay. The default timeout allows this long, which covers most of them.
+constexpr milliseconds kDefaultBreakTime = 120s;
+
+std::expected<Duration, Error> timeout_of(const Io& io, const ForceReleaseOptions& options) {
+  if (options.timeout < 0ms) {
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidOptions, "timeout must not be negative"});
+  }
+  if (options.timeout > 0ms) return clamp_timeout(options.timeout);
+  return io.request_timeout() + (options.now ? 0ms : kDefaultBreakTime);
+}
 
 LockClaim claim_of(const v1::LockClaim& claim) {
   return {.key = claim.key(),
@@ -123,21 +131,20 @@ std::expected<LockPage, Error> Client::list_locks(const ListOptions& options) {
 
 std::expected<bool, Error> Client::force_release(const std::string& name, int64_t token,
                                                  const ForceReleaseOptions& options) {
-  if (options.timeout < 0ms) {
-    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidOptions, "timeout must not be negative"});
-  }
-  v1::ForceReleaseLock request;
-  request.set_name(name);
-  request.set_token(token);
-  request.set_reason(options.reason);
-  request.set_now(options.now);
-  const Duration timeout = options.timeout > 0ms
-                               ? Duration(clamp_timeout(options.timeout))
-                               : io_->request_timeout() + (options.now ? 0ms : kDefaultHolderGracePeriod);
-  const auto released =
-      call_unary(*io_, rpc::locks::kForceRelease, request, UnaryCaller::RetryPolicy::kNonIdempotent, timeout);
-  if (!released) return std::unexpected(released.error());
-  return released->held();
+  const auto timeout = timeout_of(*io_, options);
+  if (!timeout) return std::unexpected(timeout.error());
+  const auto send = [&](auto method, auto request) -> std::expected<bool, Error> {
+    request.set_name(name);
+    request.set_token(token);
+    request.set_reason(options.reason);
+    const auto answer = call_unary(*io_, method, request, UnaryCaller::RetryPolicy::kNonIdempotent, *timeout);
+    if (!answer) return std::unexpected(answer.error());
+    return answer->held();
+  };
+  if (!options.now) return send(rpc::locks::kBreak, v1::BreakLock());
+  v1::ForceReleaseLock at_once;
+  at_once.set_now(true);
+  return send(rpc::locks::kForceRelease, at_once);
 }
 
 std::expected<int64_t, Error> Client::request_release(const std::string& name, const std::string& note, int64_t token) {
@@ -201,12 +208,24 @@ std::expected<SessionPage, Error> Client::list_sessions(const SessionListOptions
   return page;
 }
 
-std::expected<void, Error> Client::kill_session(int64_t session) {
-  v1::KillSession request;
-  request.set_session(session);
-  const auto killed = call_unary(*io_, rpc::sessions::kKill, request, UnaryCaller::RetryPolicy::kNonIdempotent);
-  if (!killed) return std::unexpected(killed.error());
-  return {};
+std::expected<void, Error> Client::kill_session(int64_t session, const ForceReleaseOptions& options) {
+  const auto timeout = timeout_of(*io_, options);
+  if (!timeout) return std::unexpected(timeout.error());
+  const auto send = [&](auto method, auto request) {
+    request.set_session(session);
+    request.set_reason(options.reason);
+    return call_unary(*io_, method, request, UnaryCaller::RetryPolicy::kNonIdempotent, *timeout);
+  };
+  if (options.now) {
+    const auto killed = send(rpc::sessions::kKill, v1::KillSession());
+    if (!killed) return std::unexpected(killed.error());
+    return {};
+  }
+  const auto broken = send(rpc::sessions::kBreak, v1::BreakSession());
+  if (!broken) return std::unexpected(broken.error());
+  if (broken->held()) return {};
+  return std::unexpected(
+      Error{ErrorKind::kRejected, reason::kSessionExpired, "the session does not exist or has ended"});
 }
 
 }  // namespace conclave::client

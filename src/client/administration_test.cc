@@ -28,9 +28,9 @@ TEST_F(AdministrationTest, AChangeWithoutAnAnswerIsUnknownAndNeverRepeated) {
     ASSERT_TRUE(client.describe_lock("a"));
     cluster.set_silent(true);
   };
-  ASSERT_TRUE(client.kill_session(1)) << "the connection stands";
+  ASSERT_TRUE(client.kill_session(1, {.now = true})) << "the connection stands";
   cluster.set_silent(true);
-  const auto killed = client.kill_session(1);
+  const auto killed = client.kill_session(1, {.now = true});
   ASSERT_FALSE(killed);
   EXPECT_EQ(killed.error().kind, ErrorKind::kOutcomeUnknown);
   EXPECT_EQ(killed.error().reason, "UNKNOWN_OUTCOME");
@@ -42,7 +42,8 @@ TEST_F(AdministrationTest, AChangeWithoutAnAnswerIsUnknownAndNeverRepeated) {
   EXPECT_EQ(client.force_release("a", 7, {.now = true}).error().kind, ErrorKind::kOutcomeUnknown);
   silence_once_connected();
   EXPECT_EQ(client.force_release("a", 7, {.timeout = 50ms}).error().kind, ErrorKind::kOutcomeUnknown);
-  EXPECT_EQ(asked("Locks/ForceRelease"), 2U);
+  EXPECT_EQ(asked("Locks/ForceRelease"), 1U);
+  EXPECT_EQ(asked("Locks/Break"), 1U);
 }
 
 TEST_F(AdministrationTest, AnUnansweredReadFailsOver) {
@@ -61,7 +62,7 @@ TEST_F(AdministrationTest, AnUnansweredReadFailsOver) {
 
 TEST_F(AdministrationTest, AnUnsentChangeIsNotApplied) {
   cluster.set_silent(true);
-  const auto killed = client.kill_session(1);
+  const auto killed = client.kill_session(1, {.now = true});
   ASSERT_FALSE(killed);
   EXPECT_EQ(killed.error().kind, ErrorKind::kNotApplied) << "there is no connection that it was sent on";
   EXPECT_EQ(asked("Sessions/Kill"), 0U);

@@ -89,7 +89,7 @@ async function handOver({ name, leader, leader_description: description, candida
 			mustType: name,
 			verb: 'Force handover',
 		} : {}),
-		command: ({ to, now }) => command(`elections transfer --to ${hex(to)}${now ? '' : ' --wait'}`, name),
+		command: ({ to, now }) => command(`elections transfer --to ${hex(to)}${now ? ' --now' : ''}`, name),
 		async run({ to, reason, now }, signal) {
 			const path = now ? '/v1/election/hand_over' : '/v1/election/break';
 			const { held } = await call(path, { name, token: leader?.token, to, reason }, signal);

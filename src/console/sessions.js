@@ -1,6 +1,6 @@
 // Sessions: the live clients, and what ends with each.
 import { mayEndSession, mayUseSession, seesAll } from './access.js';
-import { actionButton, ask, textField } from './actions.js';
+import { actionButton, ask, textField, tickField } from './actions.js';
 import { addressOf } from './address.js';
 import { ApiError, call, read, settings, unlessRefused } from './api.js';
 import { escapeBytes } from './bytes.js';
@@ -121,20 +121,25 @@ async function sessionDetail(name) {
 function endSession({ session, description = '' }, holdings) {
 	const client = description || hex(session);
 	const items = holdings.slice(0, HOLDINGS_IN_DIALOG_MAX).map(({ kind, name }) => h('li', muted(`${kind} `), name));
+	const details = [
+		h('p', items.length ? `It loses ${countByKind(holdings).join(', ')}:` : 'It holds nothing.'),
+		items.length > 0 && h('ul.holdings', { tabindex: '0', 'aria-label': 'What the session loses' }, items),
+		textField('reason', 'Reason, for the client and the log'),
+		tickField('now', 'End it now, without waiting for its client'),
+	];
 	ask({
 		title: 'End this session',
-		content: [
-			h('p.banner.warning', h('span', h('strong', client), ' may still be writing. Only tokens protect what it holds.')),
-			h('p', items.length ? `It loses ${countByKind(holdings).join(', ')}:` : 'It holds nothing.'),
-			items.length > 0 && h('ul.holdings', { tabindex: '0', 'aria-label': 'What the session loses' }, items),
-			textField('reason', 'Reason, for the log'),
-		],
+		content: [h('p', h('strong', client), ' is asked to stop. If it does not, its session expires within two TTLs.'), details],
 		// Our clients start their description with the name of their host.
 		mustType: client.trim().split(/\s/)[0] || hex(session),
 		verb: 'End session',
-		command: () => command('sessions kill', hex(session)),
-		async run({ reason }, signal) {
-			await call('/v1/session/kill', { session, reason }, signal);
+		variant: ({ now }) => (now ? {
+			content: details,
+			warning: [h('strong', client), ' may still be writing. Only tokens protect what it holds.'],
+		} : {}),
+		command: ({ now }) => command(now ? 'sessions kill --now' : 'sessions kill', hex(session)),
+		async run({ reason, now }, signal) {
+			await call(now ? '/v1/session/kill' : '/v1/session/break', { session, reason }, signal);
 			return `Ended the session of ${client}.`;
 		},
 	});

@@ -171,7 +171,7 @@ TEST(Examination, ReportsRetiredSessionsThatBlockForLong) {
   };
   const Problems all = problems_below("");
   ASSERT_EQ(summary(all), (Texts{"retired_session a/report", "retired_session b/report", "retired_session "}));
-  EXPECT_TRUE(all[0].finding().what_to_do().contains("`conclave sessions kill 2f`"));
+  EXPECT_TRUE(all[0].finding().what_to_do().contains("`conclave sessions kill --now 2f`"));
   EXPECT_EQ(summary(problems_below("b/")), Texts{"retired_session b/report"});
 }
 

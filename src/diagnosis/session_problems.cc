@@ -24,12 +24,12 @@ Problems session_problems(const v1::SessionDescription& session, std::string_vie
     return {};
   }
   const std::string client = session.description().empty() ? "" : fmt::format(" ({})", session.description());
-  return {
-      make_problem(subject, kWarning, "retired_session",
-                   fmt::format("session {:x}{} is from before a restore or recovery, and blocks {} for another {}",
-                               session.session(), client, held, format_short_duration(session.remaining_ms())),
-                   fmt::format("Once its program has stopped, or has heard of the loss: `conclave sessions kill {:x}`.",
-                               session.session()))};
+  return {make_problem(
+      subject, kWarning, "retired_session",
+      fmt::format("session {:x}{} is from before a restore or recovery, and blocks {} for another {}",
+                  session.session(), client, held, format_short_duration(session.remaining_ms())),
+      fmt::format("Once its program has stopped, or has heard of the loss: `conclave sessions kill --now {:x}`.",
+                  session.session()))};
 }
 
 }  // namespace conclave::diagnosis

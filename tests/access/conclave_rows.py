@@ -229,6 +229,7 @@ ROWS = [
     events_row("v1.Sessions/Attach", lambda c: attached(c, c.owner)[0]),
     unary_row(anybody, "v1.Sessions/Cancel", "cancel", lambda c: {"operation": 2, "names": [c.name]}),
     row(or_monitor(owner), "v1.Sessions/Describe", lambda c: {"session": owned(c)["session"]}),
+    row(owner, "v1.Sessions/Break", lambda c: {"session": owned(c)["session"], "dry_run": True}),
     row(owner, "v1.Sessions/Kill", lambda c: {"session": owned(c)["session"], "reason": "a test"}),
     list_row(or_monitor(owner), "v1.Sessions/List", lambda c: owned(c)["session"], "sessions", "session"),
     stream_row(any_user, "open", opening),

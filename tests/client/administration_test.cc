@@ -243,7 +243,7 @@ TEST_F(AdministrationOnAServerTest, TheOwnerIsAskedFirstAndMayRelease) {
   ASSERT_TRUE(hold);
   HeldEnd ended = HeldEnd::kUnknown;
   std::thread owner([&] {
-    EXPECT_TRUE(wanted.wait_for(name + ": maintenance"));
+    EXPECT_TRUE(wanted.wait_for(name + ": it will be released by force: maintenance"));
     ended = hold->release();
   });
   EXPECT_EQ(client.force_release(name, hold->token(), {.reason = "maintenance"}), true);
@@ -252,7 +252,7 @@ TEST_F(AdministrationOnAServerTest, TheOwnerIsAskedFirstAndMayRelease) {
   EXPECT_FALSE(described(name).owner);
 }
 
-TEST_F(AdministrationOnAServerTest, AnOwnerThatDoesNothingIsForcedWhenItsTimeIsOver) {
+TEST_F(AdministrationOnAServerTest, AnOwnerThatDoesNothingLosesItsLockOnlyByExpiry) {
   constexpr auto kTtl = 2s;
   Session session = open("host a", kTtl);
   auto hold = session.lock(name);
@@ -261,10 +261,9 @@ TEST_F(AdministrationOnAServerTest, AnOwnerThatDoesNothingIsForcedWhenItsTimeIsO
   const auto begin = BootClock::now();
   EXPECT_EQ(impatient.force_release(name, hold->token()), true) << "its time is not that of other calls";
   EXPECT_GE(BootClock::now() - begin, kTtl);
-  EXPECT_TRUE(wanted.wait_for(name + ": "));
-  EXPECT_TRUE(wait_for_stop(hold->stop_token()));
-  EXPECT_EQ(reason_of(hold->wait_held(1ms)), "lost FORCED");
-  EXPECT_TRUE(session.wait_safe(kWaitTimeout));
+  EXPECT_TRUE(wanted.wait_for(name + ": it will be released by force"));
+  EXPECT_FALSE(hold->is_held()) << "it has stopped trusting the lock before anybody else can have it";
+  EXPECT_TRUE(states.wait_for(State::kExpired));
 }
 
 TEST_F(AdministrationOnAServerTest, AfterItsTimeoutNothingIsForced) {
@@ -274,7 +273,7 @@ TEST_F(AdministrationOnAServerTest, AfterItsTimeoutNothingIsForced) {
   ASSERT_TRUE(hold);
   EXPECT_EQ(reason_of(client.force_release(name, hold->token(), {.timeout = kTtl / 2})),
             "outcome unknown UNKNOWN_OUTCOME");
-  EXPECT_TRUE(wanted.wait_for(name + ": ")) << "it was asked";
+  EXPECT_TRUE(wanted.wait_for(name + ": it will be released by force")) << "it was asked";
   const auto its_time_is_over = BootClock::now() + kTtl;
   EXPECT_TRUE(eventually([&] { return BootClock::now() >= its_time_is_over; }));
   EXPECT_EQ(client.owns(name, hold->token()), true);
@@ -329,7 +328,22 @@ TEST(AdministrationTest, AServerThatHasNotBegunHasDoneNothing) {
 
 // ---- Sessions ----
 
-TEST_F(AdministrationOnAServerTest, ASessionIsKilled) {
+TEST_F(AdministrationOnAServerTest, AKillWaitsUntilTheHolderHasReleased) {
+  Session victim = open("host a");
+  auto hold = victim.lock(name);
+  ASSERT_TRUE(hold);
+  HeldEnd ended = HeldEnd::kUnknown;
+  std::thread owner([&] {
+    EXPECT_TRUE(wanted.wait_for(name + ": it will be released by force: retired"));
+    ended = hold->release();
+  });
+  EXPECT_TRUE(client.kill_session(victim.id(), {.reason = "retired"}));
+  owner.join();
+  EXPECT_NE(ended, HeldEnd::kAlreadyLost);
+  EXPECT_TRUE(states.wait_for(State::kExpired));
+}
+
+TEST_F(AdministrationOnAServerTest, ASessionIsKilledAtOnce) {
   Session victim = open("host a");
   Session other = open("host b");
   auto hold = victim.lock(name, {.lock_delay = 60s});
@@ -337,7 +351,7 @@ TEST_F(AdministrationOnAServerTest, ASessionIsKilled) {
   const auto next = wait_lock(other, name);
   ASSERT_TRUE(has_waiting(name, 1));
   const int64_t id = victim.id();
-  const auto killed = client.kill_session(id);
+  const auto killed = client.kill_session(id, {.now = true});
   EXPECT_TRUE(killed) << killed.error().message;
   EXPECT_TRUE(states.wait_for(State::kExpired));
   EXPECT_EQ(victim.state(), State::kExpired);

@@ -234,7 +234,7 @@ class Driver {
       is_stopping = true;
       block_while_sick();
     });
-    if (auto killed = client_.kill_session((*doomed)->id()); !killed) return killed;
+    if (auto killed = client_.kill_session((*doomed)->id(), {.now = true}); !killed) return killed;
     const GroupWatch watching = client_.watch_group(name + ".group", [this](const GroupChange&) { show_symptom(); });
     const Observation observing = (*session)->observe(name + ".election", [this](const Leader&) { show_symptom(); });
     (*session)->lock(name + ".lock", {}, [this](const std::expected<Hold, Error>&) { show_symptom(); });

@@ -100,7 +100,7 @@ TEST_F(PoolOnAServerTest, ALostSessionIsFollowedByAnother) {
   const auto worker = client.serve(pool, options("w1", told));
   ASSERT_TRUE(worker);
   EXPECT_TRUE(told.wait_for("+0"));
-  ASSERT_TRUE(client.kill_session(client.describe_pool(pool)->workers.at(0).session));
+  ASSERT_TRUE(client.kill_session(client.describe_pool(pool)->workers.at(0).session, {.now = true}));
   EXPECT_TRUE(told.wait([](const auto& all) { return all == std::vector<std::string>{"+0", "!0", "+0"}; }));
 }
 

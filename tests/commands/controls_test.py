@@ -245,7 +245,7 @@ class OncePer(OnOneServer):
         self.refusal(*self.LOCK, "--try", "--", "true", code=NOT_ACQUIRED)
         job.stop()
         self.assertIn("does not count", job.output())
-        self.conclave(*self.LOCK, "--", "sh", "-c", "conclave sessions kill --yes $CONCLAVE_SESSION", code=LOST)
+        self.conclave(*self.LOCK, "--", "sh", "-c", "conclave sessions kill --now --yes $CONCLAVE_SESSION", code=LOST)
         self.assertEqual(self.conclave(*self.LOCK, "--", "echo", "ran"), "ran\n")
 
     def test_mistakes(self):

@@ -57,25 +57,37 @@ class Elect(Shell):
         second = self.stand_by("b")
         self.refusal("elections", "transfer", "api", "--to", second.session, code=USAGE)
         self.assertIn("not a candidate", self.refusal("elections", "transfer", "api", "--to", "1", "--yes", code=FALSE))
-        self.conclave("elections", "transfer", "api", "--to", second.session, "--yes")
+        self.conclave("elections", "transfer", "api", "--to", second.session, "--now", "--yes")
         second.wait_for("leads ")
         session = self.session_of("a")
         self.assertFalse(is_alive(terms(first)[0][1]))
-        self.conclave("elections", "transfer", "api", "--to", session, "--yes")
+        self.conclave("elections", "transfer", "api", "--to", session, "--wait", "--yes")
         self.assertEqual(second.wait(), LOST)
         first.wait_for("leads ", times=2)
         self.assertGreater(terms(first)[1][0], terms(second)[0][0])
         self.assertEqual(first.stop(), 128 + signal.SIGTERM)
 
-    def test_a_waiting_transfer_lets_the_leader_stop_first(self):
+    def test_a_transfer_lets_the_leader_stop_first(self):
         stops_slowly = ["sh", "-c", "trap 'sleep 1; exit' TERM; echo leads $CONCLAVE_TOKEN $$; while sleep 0.1; do :; done; sleep 1"]
         first = self.lead("a", command=stops_slowly)
         favourite = self.stand_by("b", "--priority", "9")
         chosen = self.stand_by("c")
-        transfer = self.start("elections", "transfer", "api", "--to", chosen.session, "--wait", "--yes")
+        transfer = self.start("elections", "transfer", "api", "--to", chosen.session, "--yes")
         chosen.wait_for("leads ")
         self.assertFalse(is_alive(terms(first)[0][1]))
         self.assertEqual((transfer.wait(), terms(favourite)), (OK, []))
+
+    def test_a_kill_lets_the_leader_stop_first(self):
+        stops_slowly = ["sh", "-c", "trap 'sleep 1; exit' TERM; echo leads $CONCLAVE_TOKEN $$; while sleep 0.1; do :; done; sleep 1"]
+        first = self.lead("a", command=stops_slowly)
+        second = self.stand_by("b")
+        kill = self.start("sessions", "kill", self.session_of_leader(), "--yes")
+        second.wait_for("leads ")
+        self.assertFalse(is_alive(terms(first)[0][1]))
+        self.assertEqual(kill.wait(), OK)
+
+    def session_of_leader(self):
+        return self.json("elections", "api")["session"]
 
     def test_an_outage_ends_the_command_and_restart_outlasts_it(self):
         job = self.lead("a", "--restart", "--ttl", "4s", command=["sh", "-c", "trap '' TERM; " + SERVICE[2]])

@@ -47,7 +47,7 @@ class OneServer(Case):
         broken = self.hold("billing/run")
         self.conclave("locks", "break", "billing/run", "--now", "--reason", "hangs", "--yes")
         killed = self.hold("billing/run")
-        self.conclave("sessions", "kill", self.records("--token", killed.token)[0]["session"], "--yes")
+        self.conclave("sessions", "kill", self.records("--token", killed.token)[0]["session"], "--now", "--yes")
 
         def claim_as_etcd_client():
             lease = int(fetch(self.server, "/v3/lease/grant", {"TTL": 2}).json()["ID"])

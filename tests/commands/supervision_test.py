@@ -255,7 +255,7 @@ class Cell:
         self.outage(recover=lambda: os.kill(self.supervisor, signal.SIGCONT))
 
     def session_killed(self):
-        self.conclave("sessions", "kill", f"{int(self.session):x}", "--yes")
+        self.conclave("sessions", "kill", f"{int(self.session):x}", "--now", "--yes")
         if self.verb == "group":
             self.expect_survival()
             return

@@ -120,13 +120,29 @@ actionTest('a forced release spares a holder that came after the dialog was open
   assert.equal(await ownerOf('raced'), next);
 });
 
-actionTest('ending a session lists what it holds and needs its host', async (page) => {
+actionTest('by default the end of a session waits for its client', async (page) => {
+  const session = await cluster.openSession('host-y pid 7: job');
+  const token = await session.claim('awaited');
+  const expectEvent = await listenTo(session);
+  await open(page, `#/sessions?name=${session.hex}`);
+  await press(page, `End session: ${session.hex}`);
+  await expectDialog(page, `conclave sessions kill ${session.hex}`);
+  await type(page, 'to confirm', 'host-y\n');
+  await expectEvent(/release_requested/);
+  assert.notEqual(await ownerOf('awaited'), undefined);
+  await session.call('/v1/lock/release', { release: { name: 'awaited', token } });
+  await expectText(page, 'This session has ended.');
+});
+
+actionTest('ending a session at once lists what it holds and needs its host', async (page) => {
   const session = await cluster.openSession('host-z pid 7: job');
   await session.claim('ended');
   await session.join('crew', 'z');
   await open(page, `#/sessions?name=${session.hex}`);
   await press(page, `End session: ${session.hex}`);
-  await expectDialog(page, `conclave sessions kill ${session.hex}`);
+  await type(page, 'End it now', ' ');
+  await expectDialog(page, 'may still be writing');
+  await expectDialog(page, `conclave sessions kill --now ${session.hex}`);
   assert.deepEqual(await page.getByRole('dialog').getByRole('listitem').allTextContents(), ['lock ended', 'membership crew/z']);
   assert.equal(await page.getByRole('dialog').getByRole('button', { name: 'End session' }).isDisabled(), true);
   await type(page, 'to confirm', 'host-z\n');
@@ -145,7 +161,7 @@ actionTest('a term is handed to the chosen candidate at once only after a warnin
   await page.keyboard.press('ArrowDown');
   await type(page, 'Hand over now', ' ');
   await expectDialog(page, 'host-a may still be writing when the new leader begins.');
-  await expectDialog(page, `conclave elections transfer --to ${sessions[2].hex} chair`);
+  await expectDialog(page, `conclave elections transfer --to ${sessions[2].hex} --now chair`);
   assert.equal(await page.getByRole('dialog').locator('button.danger').isDisabled(), true);
   await type(page, 'to confirm', 'chair\n');
   await expectOutcome(page, 'host-c now leads chair.');
@@ -160,7 +176,7 @@ actionTest('by default a handover waits for the old leader', async (page) => {
   await open(page, '#/elections?name=seat');
   await press(page, 'Hand over: seat');
   await expectDialog(page, 'host-a gets one TTL to stop');
-  await expectDialog(page, `conclave elections transfer --to ${next.hex} --wait seat`);
+  await expectDialog(page, `conclave elections transfer --to ${next.hex} seat`);
   await press(page, 'Hand over');
   await expectEvent(/release_requested/);
   assert.equal((await cluster.call('/v1/election/leader', { name: 'seat' })).lease, leader.id);

@@ -182,6 +182,7 @@ interface Answers {
   '/v1/schedule/run': { task: string };
   '/v1/session/list': Paged & { sessions?: Session[] };
   '/v1/session/describe': Session;
+  '/v1/session/break': object;
   '/v1/session/kill': object;
   '/v3/auth/authenticate': { token: string };
   '/v3/kv/range': Paged & { kvs?: KeyValue[] };

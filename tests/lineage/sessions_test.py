@@ -2,11 +2,12 @@
 """No session survives a restore, a recovery or a promotion, and what it held stays blocked until it expires."""
 import json
 import subprocess
+import time
 
 from lineage_tools import HELD, Historian
 
 from harness import suite
-from harness.calls import fetch
+from harness.calls import encoded, fetch
 from harness.child import running
 from harness.codes import LOST
 from harness.wait import wait_until
@@ -62,8 +63,29 @@ class Sessions(Historian):
         self.conclave("lock", "job", "--try", "--", "true", code=HELD)
         self.assertFalse(self.post("/v1/lock/validate", {"name": "job", "token": token}).get("valid"))
 
-        self.conclave("sessions", "kill", f"{int(held_by):x}", "--yes")
+        self.conclave("sessions", "kill", f"{int(held_by):x}", "--now", "--yes")
         self.assertGreater(self.token(), token)
+
+    def test_keys_are_served_at_once_and_grants_only_once_old_holders_must_have_stopped(self):
+        backup = self.save()
+        self.restore(backup, *self.servers)
+        began = time.monotonic()
+        self.start(*self.servers)
+        self.wait_healthy(*self.servers)
+        commands = [("lock", "job"), ("elect", "api"), ("queue", "work", "jobs"), ("pool", "serve", "shards")]
+        self.conclave("queue", "put", "jobs", "payload")
+        self.conclave("pool", "create", "shards")
+        self.conclave("kv", "put", "shards/1", "")
+        waiters = [self.background(*command, "--", "sh", "-c", "echo granted; exec sleep 100") for command in commands]
+        self.post("/v3/lease/grant", {"ID": 7, "TTL": 600})
+        put = {"key": encoded("registry/api"), "lease": 7}
+        self.post("/v3/kv/put", put)
+        for path, body in (("/v3/lock/lock", {"name": encoded("theirs"), "lease": 7}),
+                           ("/v3/kv/txn", {"compare": [{"key": put["key"], "version": 0}], "success": [{"request_put": put}]})):
+            self.assertIn("just restored", str(self.post(path, body, 429)))
+        for waiter in waiters:
+            self.assertEqual(waiter.stdout.readline(), "granted\n")
+            self.assertGreater(time.monotonic() - began, 15)
 
     def test_only_plain_leases_can_be_renewed(self):
         self.post("/v1/session/open", {"session": SESSION, "secret": IDENTITY["secret"], "ttl_ms": 600_000})

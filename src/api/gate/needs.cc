@@ -86,6 +86,10 @@ void describe_session(Check& check, ByteView message) {
   coordination::require_describe_session(check, LeaseId(parse_message<v1::DescribeSession>(message).session()));
 }
 
+void break_session(Check& check, ByteView message) {
+  coordination::require_end_session(check, LeaseId(parse_message<v1::BreakSession>(message).session()));
+}
+
 void kill_session(Check& check, ByteView message) {
   coordination::require_end_session(check, LeaseId(parse_message<v1::KillSession>(message).session()));
 }

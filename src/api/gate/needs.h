@@ -100,6 +100,7 @@ void own_session(access::Check& check, ByteView message) {
   check.require_session(SessionId(static_cast<uint64_t>(parse_message<Request>(message).session())));
 }
 void describe_session(access::Check& check, ByteView message);
+void break_session(access::Check& check, ByteView message);
 void kill_session(access::Check& check, ByteView message);
 void keep_session(access::Check& check, ByteView message);
 void consume(access::Check& check, ByteView message);

@@ -339,6 +339,63 @@ TEST_F(NamesTest, ALeaderKeepsItsSessionIfTheSuccessorHasLeft) {
   EXPECT_TRUE(broken->outcome().contains("NO_CANDIDATE"));
 }
 
+TEST_F(NamesTest, TheBreakOfADeafSessionWaitsForItsExpiryAndKeepsItsLockDelay) {
+  send(1, "acquire { names: 'a' lock_delay_ms: 3000 }");
+  send(2, "acquire { names: 'a' }");
+  EXPECT_EQ(call<v1::BreakSession>("Sessions/Break", "session: 1 dry_run: true")->answer<v1::BreakOutcome>().wait_ms(),
+            10'150);
+  EXPECT_EQ(renew_for(7), 7);
+  const auto broken = call<v1::BreakSession>("Sessions/Break", "session: 1 reason: 'it hangs'");
+  EXPECT_EQ(stream->answer().release_requested().note(), "it will be released by force: it hangs");
+  EXPECT_EQ(renew_for(10), 5);
+  EXPECT_EQ(owner().lease(), 1) << "its last renewal still holds";
+  EXPECT_EQ(broken->outcome(), "open");
+  cluster.advance(2s);
+  EXPECT_TRUE(broken->answer<v1::BreakOutcome>().held());
+  EXPECT_TRUE(owner().is_delayed());
+  EXPECT_FALSE(call<v1::BreakSession>("Sessions/Break", "session: 1")->answer<v1::BreakOutcome>().held());
+}
+
+TEST_F(NamesTest, ABrokenSessionEndsAsSoonAsItHoldsNothing) {
+  send(2, "acquire { names: 'waited-for' }");
+  send(2, "campaign { name: 'led-by-another' }");
+  for (int i = 0; i < 300; ++i) send(3, fmt::format("campaign {{ name: 'e{}' }}", i));
+  for (int i = 0; i < 300; ++i) send(1, fmt::format("campaign {{ name: 'e{}' }}", i));
+  for (const char* operation : {"acquire { names: 'a' }", "acquire { names: 'waited-for' }",
+                                "campaign { name: 'led-by-another' }", "consume { queues: 'q' capacity: 1 }"})
+    ASSERT_EQ(send(1, operation), "");
+  const auto broken = call<v1::BreakSession>("Sessions/Break", "session: 1");
+  EXPECT_EQ(broken->outcome(), "open");
+  send(1, "release { " + claim() + "}");
+  cluster.advance(20ms);
+  EXPECT_EQ(broken->outcome(), "OK");
+  EXPECT_TRUE(call<v1::DescribeSession>("Sessions/Describe", "session: 1")->outcome().contains("SESSION_EXPIRED"));
+}
+
+TEST_F(NamesTest, ABrokenSessionGetsNothingNewAndKeepsItsTaskUntilItIsDone) {
+  send(2, "acquire { names: 'a' }");
+  send(1, "acquire { names: 'a' }");
+  send(1, "consume { queues: 'q' capacity: 2 }");
+  cluster.put("q/first", "");
+  const auto is_running = [this](const std::string& task) {
+    const auto described = call<v1::DescribeTask>("Queues/Task", "queue: 'q' task: '" + task + "'");
+    return described->answer<v1::TaskDescription>().state() == v1::RUNNING;
+  };
+  ASSERT_TRUE(is_running("first"));
+  const auto broken = call<v1::BreakSession>("Sessions/Break", "session: 1");
+  send(2, "release { " + claim() + "}");
+  cluster.put("q/second", "");
+  EXPECT_EQ(send(1, "acquire { names: 'b' }"), "OVERLOADED");
+  cluster.advance(1s);
+  EXPECT_EQ(owner().token(), 0);
+  EXPECT_TRUE(is_running("first"));
+  EXPECT_FALSE(is_running("second"));
+  EXPECT_EQ(broken->outcome(), "open");
+  erase("q/first");
+  cluster.advance(200ms);
+  EXPECT_EQ(broken->outcome(), "OK");
+}
+
 TEST_F(NamesTest, ACountIsWholeOrSaysThatItIsNot) {
   for (int session = 10; session < 310; ++session) {
     stream->ask(testing::SessionStream::open_request(session, 500'000));

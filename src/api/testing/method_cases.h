@@ -61,6 +61,7 @@ inline const std::vector<Case> kNativeCases = {
     {"Sessions/Attach", "session: $lease attach { secret: '$secret' incarnation: 9 }"},
     {"Sessions/Describe", "session: $lease"},
     {"Sessions/List", "details: true"},
+    {"Sessions/Break", "session: $lease dry_run: true"},
     {"Sessions/Kill", "session: $lease"},
     {"Locks/Validate", "name: '$name' token: $token"},
     {"Locks/Describe", "name: '$name'"},

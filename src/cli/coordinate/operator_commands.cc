@@ -32,7 +32,7 @@ struct Arguments {
   std::string user;  // whose sessions to end
   int64_t token = 0;
   bool skips_grace_period = false;
-  bool waits_for_leader = false;
+  bool waits_for_leader = false;  // it only spells out the default
   bool skips_confirmation = false;
 };
 
@@ -67,8 +67,7 @@ Outcome<v1::LockClaim> find_holder(Endpoints& cluster, const Arguments& argument
   return failed(kNegativeResult, fmt::format("no holder of '{}' has the token {}", name, arguments.token), hint);
 }
 
-// `forceful_form` is how the command is changed to act without waiting.
-Failure failure_of_break(Endpoints& cluster, const Answer& answer, std::string_view forceful_form) {
+Failure failure_of_break(Endpoints& cluster, const Answer& answer) {
   Failure failure = cluster.failure_of(answer);
   if (answer.status.code == net::grpc_code::kUnimplemented) {
     failure = {kNegativeResult, "this server is too old to wait for the holder: upgrade all servers", "",
@@ -78,9 +77,8 @@ Failure failure_of_break(Endpoints& cluster, const Answer& answer, std::string_v
   } else if (answer.status.reason != reason::kNotYet) {
     return failure;
   }
-  failure.hint = fmt::format(
-      "{}, a user with the right to the name takes it at once, but the holder may go on working beside the next one.",
-      forceful_form);
+  failure.hint =
+      "With --now, a user with the right to it takes it at once, but the holder may go on working beside the next one.";
   return failure;
 }
 
@@ -91,8 +89,7 @@ Outcome<bool> break_patiently(Endpoints& cluster, const Arguments& arguments, co
   const auto send = [&](Duration timeout) -> Outcome<v1::BreakOutcome> {
     // The token makes a repeat safe.
     const Answer answer = cluster.call(method.path, request.SerializeAsString(), RetryPolicy::kIdempotent, timeout);
-    const std::string_view forceful_form = arguments.waits_for_leader ? "Without --wait" : "With --now";
-    if (!answer.status.ok()) return std::unexpected(failure_of_break(cluster, answer, forceful_form));
+    if (!answer.status.ok()) return std::unexpected(failure_of_break(cluster, answer));
     if (v1::BreakOutcome outcome; outcome.ParseFromString(answer.message)) return outcome;
     return std::unexpected(cluster.unparsable_response_failure(answer.endpoint));
   };
@@ -164,16 +161,49 @@ Outcome<> request_release(Endpoints& cluster, const Arguments& arguments) {
   return {};
 }
 
+// Ends the sessions, and returns the failures.
+std::vector<Failure> end_sessions(Endpoints& cluster, const Arguments& arguments,
+                                  const std::vector<v1::SessionDescription>& sessions) {
+  std::vector<std::string> requests;
+  std::chrono::milliseconds ttl{};
+  for (const v1::SessionDescription& session : sessions) {
+    // KillSession has the same two fields.
+    v1::BreakSession request;
+    request.set_session(session.session());
+    request.set_reason(arguments.reason);
+    requests.push_back(request.SerializeAsString());
+    ttl = std::max(ttl, std::chrono::milliseconds(session.ttl_ms()));
+  }
+  const bool waits = !arguments.skips_grace_period;
+  if (waits) {
+    print_progress(fmt::format("waiting up to {} for {} to stop", format_short_duration(2 * ttl.count()),
+                               sessions.size() == 1 ? "its client" : "their clients"));
+  }
+  // A new leader of the cluster gives a session its full TTL again.
+  const Duration timeout = cluster.timeout() + (waits ? 4 * ttl : std::chrono::milliseconds());
+  std::vector<Failure> failures;
+  for (const Answer& answer :
+       cluster.call_many(waits ? rpc::sessions::kBreak.path : rpc::sessions::kKill.path, requests, timeout)) {
+    // A session that is not found has ended by itself, or by an earlier attempt of the same call.
+    if (answer.status.ok() || answer.status.code == net::grpc_code::kNotFound) continue;
+    const bool is_too_old = answer.status.code == net::grpc_code::kUnimplemented;
+    failures.push_back(is_too_old ? failure_of_break(cluster, answer) : cluster.failure_of(answer));
+  }
+  return failures;
+}
+
+std::string_view cost_of_kill(const Arguments& arguments) {
+  return arguments.skips_grace_period ? "Everything held is given to others at once, although it may still be in use."
+                                      : "Everything held is given to others once it is released or has expired.";
+}
+
 Outcome<> kill_session(Endpoints& cluster, const Arguments& arguments) {
   ASSIGN_OR_RETURN(const int64_t id, parse_session_id(*arguments.name));
   ASSIGN_OR_RETURN(const v1::SessionDescription session, describe_session(cluster, id));
   const std::string client = session.description().empty() ? "" : " of " + session.description();
-  RETURN_IF_ERROR(
-      confirm(arguments, fmt::format("End session {:x}{}? It loses everything that it holds.", id, client)));
-  v1::KillSession request;
-  request.set_session(id);
-  request.set_reason(arguments.reason);
-  RETURN_IF_ERROR(cluster.write(rpc::sessions::kKill, request));
+  RETURN_IF_ERROR(confirm(arguments, fmt::format("End session {:x}{}? {}", id, client, cost_of_kill(arguments))));
+  const std::vector<Failure> failures = end_sessions(cluster, arguments, {session});
+  if (!failures.empty()) return std::unexpected(failures.front());
   print_result(fmt::format("ended session {:x}", id));
   return {};
 }
@@ -187,23 +217,12 @@ Outcome<> kill_sessions_of_user(Endpoints& cluster, const Arguments& arguments) 
   const auto describe = [&](size_t count) {
     return fmt::format("{} of {}", format_count(count, "session"), arguments.user);
   };
-  RETURN_IF_ERROR(confirm(
-      arguments, fmt::format("End {}? All locks and other claims are released.", describe(sessions.entries.size()))));
-  std::vector<std::string> requests;
-  for (const v1::SessionDescription& session : sessions.entries) {
-    v1::KillSession request;
-    request.set_session(session.session());
-    request.set_reason(arguments.reason);
-    requests.push_back(request.SerializeAsString());
-  }
-  std::vector<Answer> failures = cluster.call_many(rpc::sessions::kKill.path, requests, cluster.timeout());
-  // A session that is not found has ended by itself, or by an earlier attempt of the same call.
-  std::erase_if(failures, [](const Answer& answer) {
-    return answer.status.ok() || answer.status.code == net::grpc_code::kNotFound;
-  });
-  print_result("ended " + describe(requests.size() - failures.size()));
+  const size_t count = sessions.entries.size();
+  RETURN_IF_ERROR(confirm(arguments, fmt::format("End {}? {}", describe(count), cost_of_kill(arguments))));
+  const std::vector<Failure> failures = end_sessions(cluster, arguments, sessions.entries);
+  print_result("ended " + describe(count - failures.size()));
   if (failures.empty()) return {};
-  return std::unexpected(cluster.failure_of(failures.front()));
+  return std::unexpected(failures.front());
 }
 
 // In `sessions kill --user ann`, the flag says whose sessions to end, unless it is needed to log in. A script whose ID
@@ -242,7 +261,7 @@ Outcome<> transfer_leadership(Endpoints& cluster, const Arguments& arguments) {
                   fmt::format("`conclave elections {}` shows the candidates.", quote_final_argument(name)));
   }
   const std::string& leader = election.leader_description();
-  if (arguments.waits_for_leader) {
+  if (!arguments.skips_grace_period) {
     v1::BreakTerm request;
     request.set_token(election.leader().token());
     request.set_to(successor);
@@ -325,17 +344,22 @@ void add_operator_commands(const Command& top, const std::shared_ptr<ListCommand
     command.add_number("--token", arguments->token, {1, std::numeric_limits<int64_t>::max()},
                        "only the holder with this token; needed if there are several");
   }
-  const Command kill_command = add({"sessions", "kill", kill_session},
-                                   "end a session, or all of a user's, as if it had expired", "ID", "the session");
+  const Command kill_command =
+      add({"sessions", "kill", kill_session},
+          "end a session, or all of a user's, once its client has stopped or it has expired", "ID", "the session");
+  kill_command.add_switch("--now", arguments->skips_grace_period,
+                          "end it at once and skip its lock delays, although its client may still be working");
   kill_command.add_string("--of", "USER", arguments->user,
                           "end all sessions of this user; without ID, --user means the same if you log in by "
                           "CONCLAVE_USER or a certificate");
   kill_command.forbid_together("--of", "ID");
-  const Command transfer_command =
-      add({"elections", "transfer", transfer_leadership}, "end the leader's term now, and elect a given candidate",
-          "NAME", "the election");
+  const Command transfer_command = add({"elections", "transfer", transfer_leadership},
+                                       "elect a given candidate, once the leader has stopped", "NAME", "the election");
   transfer_command.add_switch("--wait", arguments->waits_for_leader,
-                              "first wait until the leader has stopped, as `locks break` does");
+                              "wait until the leader has stopped, as `locks break` does (the default)");
+  transfer_command.add_switch("--now", arguments->skips_grace_period,
+                              "end the term at once, although the leader may still be working");
+  transfer_command.forbid_together("--now", "--wait");
   transfer_command.add_string("--to", "SESSION", arguments->successor,
                               "the candidate's session, in hexadecimal (required)");
 }

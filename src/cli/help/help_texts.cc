@@ -132,7 +132,7 @@ constexpr Example kExamples[] = {
     {"schedules", "See why runs were skipped", "conclave schedules report"},
     {"sessions", "List the sessions", "conclave sessions"},
     {"sessions", "See what one session holds and waits for", "conclave sessions 5f3a9c0e12b4d678"},
-    {"sessions kill", "End a session and all that it holds", "conclave sessions kill 5f3a9c0e12b4d678"},
+    {"sessions kill", "End a session, once its client has stopped", "conclave sessions kill 5f3a9c0e12b4d678"},
     {"sessions kill", "End all sessions of one user", "conclave sessions kill --of checkout"},
     {"namespaces", "See what each team uses", "conclave namespaces"},
     {"members", "List the cluster's servers", "conclave members"},

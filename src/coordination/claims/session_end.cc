@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 
 #include "base/mark.h"
+#include "coordination/claims/session_claims.h"
 #include "coordination/claims/shared_lock_queue.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/command_builder.h"
@@ -23,6 +24,8 @@ constexpr size_t kGuardsPerClaim = 2;
 static_assert(1 + kGuardsPerClaim * kDelayedClaimsMax <= keyspace::kInternalGuardsMax);
 // Limits the scan of a shared lock's queue. To be safe, a claim behind this many holders is treated as a holder.
 constexpr size_t kHoldersScanMax = 1024;
+// The claim of an etcd client may have a long key, which counts as several guards.
+constexpr size_t kBytesPerGuard = 4096;
 
 // Returns the lock delays of the lease's claims, by key.
 std::map<std::string, uint32_t> lock_delays_of(const keyspace::View& view, LeaseId lease, size_t count) {
@@ -67,6 +70,20 @@ std::vector<SharedLockQueue::Claim> blockers_of(const keyspace::View& view, cons
 std::vector<SharedLockQueue::Claim> blockers_of(const keyspace::View& view, const keyspace::KeyValue& own) {
   LockFronts fronts;
   return blockers_of(view, own, fronts);
+}
+
+size_t withdraw_if_waiting(const keyspace::View& view, const keyspace::KeyValue& claim, CommandBuilder& command) {
+  const std::vector<SharedLockQueue::Claim> blockers = blockers_of(view, claim);
+  if (blockers.empty()) return 0;
+  // The claims that block a waiter are guards, because a granted claim must stay.
+  size_t guards = 1;
+  for (const auto& [create, blocker] : blockers) {
+    command.if_create_revision(blocker, create);
+    guards += 1 + blocker.size() / kBytesPerGuard;
+  }
+  command.if_create_revision(claim.key, claim.create);
+  erase_claim(command, view, session_of(claim.lease), name_of(claim.key));
+  return guards;
 }
 
 bool has_lock_delay(const keyspace::View& view, LeaseId lease) {

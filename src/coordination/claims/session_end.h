@@ -12,6 +12,7 @@
 
 #include "base/types.h"
 #include "coordination/claims/shared_lock_queue.h"
+#include "coordination/common/command_builder.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
@@ -23,6 +24,10 @@ using LockFronts = std::map<std::string, SharedLockQueue, std::less<>>;
 // Returns the claims that block `own`. If there are none, `own` holds the lock and its lock delay applies.
 [[nodiscard]] std::vector<SharedLockQueue::Claim> blockers_of(const keyspace::View& view,
                                                               const keyspace::KeyValue& own);
+// Adds what withdraws a session's claim if it still waits then. Returns the number of guards, or zero if the claim
+// holds.
+[[nodiscard]] size_t withdraw_if_waiting(const keyspace::View& view, const keyspace::KeyValue& claim,
+                                         CommandBuilder& command);
 // Returns whether any claim on the lease has a lock delay. It reads no keys, so it is safe during a large entry.
 [[nodiscard]] bool has_lock_delay(const keyspace::View& view, LeaseId lease);
 // Returns the command, or nullopt if an ordinary lease expiry has the same effect.

@@ -18,7 +18,6 @@
 namespace conclave::coordination {
 namespace {
 
-constexpr Duration kBreakPollInterval = std::chrono::milliseconds(100);
 // etcd's leases can last for centuries, which would overflow a timer.
 constexpr std::chrono::milliseconds kBreakTtlMax = std::chrono::years(1);
 constexpr size_t kHoldingsNamedMax = 8;
@@ -88,7 +87,7 @@ void BreakCall::find_claim() {
   const v1::LockClaim holder = lock_claim_of(view(), *key);
   holder_description_ = holder.description();
   ttl_ = std::min(std::chrono::milliseconds(lease->ttl_ms), kBreakTtlMax);
-  const Duration expiry = ttl_ * 103 / 100;
+  const Duration expiry = expiry_after(ttl_);
   outcome_.set_held(true);
   outcome_.set_wait_ms(to_milliseconds(expiry));
   outcome_.set_only_asks(!is_in_lock_delay(view(), *key) && !may_end(key->lease));
@@ -110,7 +109,7 @@ void BreakCall::follow_claim(const OwnedClaim& claim) {
   if (!is_delayed && key->lease != claim.lease) return fail_as_foreign();
   if (is_delayed || host().now() < next_stage_at_) {
     if (request_.dry_run()) return answer(outcome_.SerializeAsString());
-    return host().set_timer(host().now() + kBreakPollInterval);
+    return host().wait_for_deletion(claim.key, host().now() + kBreakPollInterval);
   }
   // The caller may have been signed out during the wait. It has lost no right, and a retry logs in again.
   if (host().check_caller().require_user().error() == keyspace::ErrorId::kInvalidAuthToken)

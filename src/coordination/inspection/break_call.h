@@ -13,6 +13,13 @@
 
 namespace conclave::coordination {
 
+inline constexpr Duration kBreakPollInterval = std::chrono::milliseconds(100);
+
+// Returns how long after its last renewal a lease ends at the latest, with the leader's margin for the drift of clocks.
+[[nodiscard]] constexpr Duration expiry_after(Duration ttl) {
+  return ttl * 103 / 100;
+}
+
 class BreakCall : public ReadModifyWriteCall {
  public:
   using ReadModifyWriteCall::ReadModifyWriteCall;

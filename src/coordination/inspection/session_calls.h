@@ -7,6 +7,7 @@ namespace conclave::coordination {
 
 extern const InspectionFactory kDescribeSession;
 extern const InspectionFactory kListSessions;
+extern const InspectionFactory kBreakSession;
 extern const InspectionFactory kKillSession;
 
 }  // namespace conclave::coordination

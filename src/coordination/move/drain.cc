@@ -7,7 +7,6 @@
 #include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/claims/holders.h"
-#include "coordination/claims/session_claims.h"
 #include "coordination/claims/session_end.h"
 #include "coordination/common/recipe.h"
 #include "coordination/work/pool_records.h"
@@ -20,8 +19,6 @@ constexpr size_t kListedHoldersMax = 1000;
 constexpr size_t kHolderKeyBytesMax = 1024;
 // A waiter takes up to three record operations, and that of a semaphore up to 1,000 guards beyond this.
 constexpr size_t kDrainGuardsMax = 256;
-// The claim of an etcd client may have a long key, which counts as several guards.
-constexpr size_t kBytesPerGuard = 4096;
 constexpr std::string_view kDrainNote = "the namespace moves to another cluster";
 
 // A consumer's record is named after its session, so all of them have to be read.
@@ -75,16 +72,8 @@ size_t WaiterScan::end_or_ask(const keyspace::View& view, const OwnedScan::Entry
       .key = entry.key, .value = entry.value, .create = entry.create, .mod = entry.mod, .lease = entry.lease};
   if (!is_on_original_lease(claim) || view.session(session_of(claim.lease)) == nullptr) return 0;
   if (validate_name(name_of(claim.key))) return 0;
-  // As in any withdrawal, the claims that block a waiter are guards, because a granted claim must stay.
-  if (const std::vector<SharedLockQueue::Claim> blockers = blockers_of(view, claim); !blockers.empty()) {
+  if (const size_t guards = withdraw_if_waiting(view, claim, command); guards > 0) {
     REACHED(move_waiter_ended);
-    size_t guards = 1;
-    for (const auto& [create, blocker] : blockers) {
-      command.if_create_revision(blocker, create);
-      guards += 1 + blocker.size() / kBytesPerGuard;
-    }
-    command.if_create_revision(claim.key, claim.create);
-    erase_claim(command, view, session_of(claim.lease), name_of(claim.key));
     return guards;
   }
   const std::string request_key = release_request_record_key(claim.key);

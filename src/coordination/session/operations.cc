@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "coordination/common/broken_sessions.h"
 #include "coordination/common/claim_record.h"
 #include "keyspace/common/errors.h"
 
@@ -66,13 +67,16 @@ bool is_number_used(const keyspace::View& view, SessionId session, uint64_t sequ
   return known != nullptr && known->was_applied(sequence);
 }
 
+bool asks_for_more(const v1::SessionRequest& request) {
+  return request.has_acquire() || request.has_campaign() || request.has_join() || request.has_serve() ||
+         request.has_take() || request.consume().capacity() > 0;
+}
+
 // The gate would refuse its command too, but a client retries that refusal, since it may be one of a release.
 bool asks_of_moving_namespace(const keyspace::View& view, const v1::SessionRequest& request,
                               const std::vector<std::string>& names) {
   if (view.namespaces().blocked_by_moves().empty()) return false;
-  const bool asks = request.has_acquire() || request.has_campaign() || request.has_join() || request.has_serve() ||
-                    request.has_take() || request.consume().capacity() > 0;
-  return asks && std::ranges::any_of(names, [&view](const std::string& name) {
+  return asks_for_more(request) && std::ranges::any_of(names, [&view](const std::string& name) {
            const keyspace::Namespace* const space = view.namespaces().of_name(name);
            return space != nullptr && space->move.blocks_writes();
          });
@@ -198,6 +202,11 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
       start_read_round(session, sequence, *entry);
     }
     return;
+  }
+  // The error is transient, because a client that heard of its session's end would stop trusting what it still holds.
+  if (asks_for_more(*entry->request) && is_being_broken(backend_.view(), lease_of(session))) {
+    entry->stage = Stage::kDeferred;
+    return on_write_failed(now, session, sequence, *entry, ErrorId::kTooManyRequests);
   }
   const Plan plan = entry->kind->plan(context);
   if (const auto* command = std::get_if<CommandBuilder>(&plan)) {
@@ -663,6 +672,8 @@ void Operations::continue_wait(Instant now, SessionId session, uint64_t sequence
 void Operations::register_again(Instant now, SessionId session, uint64_t sequence, Entry& entry) {
   if (asks_of_moving_namespace(backend_.view(), *entry.request, entry.names))
     return fail(now, session, sequence, refusal_of(ErrorId::kNamespaceClosed));
+  if (is_being_broken(backend_.view(), lease_of(session)))
+    return fail(now, session, sequence, refusal_of(ErrorId::kTooManyRequests));
   REACHED(session_wait_registered_again);
   OperationContext context = context_of(session, sequence, entry);
   context.is_state_current = true;

@@ -235,9 +235,9 @@ class [[nodiscard]] Client {
 
   // The calls below are not retried if they may have been applied. Without a response they fail with kOutcomeUnknown.
   //
-  // Revokes the lock from the holder with this token, whose Hold is lost with reason FORCED. Only fencing then protects
-  // the resource. Returns false if the token no longer owned the lock. Fails with kOutcomeUnknown if the timeout
-  // expires before the holder's grace period.
+  // Takes the lock from the holder with this token, without an overlap: the holder is asked to release it, and its
+  // session expires if it has not done so after one TTL. With `now`, its Hold is lost at once with reason FORCED.
+  // Returns false if the token no longer owned the lock.
   [[nodiscard]] std::expected<bool, Error> force_release(const std::string& name, int64_t token,
                                                          const ForceReleaseOptions& options = {});
   // Asks a holder to release the lock (see on_release_wanted), and returns its token. The holder may ignore the
@@ -245,9 +245,9 @@ class [[nodiscard]] Client {
   // kRejected (NOT_HELD, NOT_A_SESSION) if no session holds the lock.
   [[nodiscard]] std::expected<int64_t, Error> request_release(const std::string& name, const std::string& note = {},
                                                               int64_t token = 0);
-  // Ends the session and all its claims in one revision, skipping lock delays, and notifies its client. Fails with
-  // kRejected (SESSION_EXPIRED) if the session does not exist.
-  [[nodiscard]] std::expected<void, Error> kill_session(int64_t session);
+  // Ends the session in the same way, and notifies its client. Fails with kRejected (SESSION_EXPIRED) if the session
+  // does not exist.
+  [[nodiscard]] std::expected<void, Error> kill_session(int64_t session, const ForceReleaseOptions& options = {});
 
  private:
   friend class WorkingSession;

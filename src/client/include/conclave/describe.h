@@ -54,13 +54,15 @@ struct LockPage {
   bool is_partial = false;            // The user may not see everything, and the list has only what it may see.
 };
 
+// For Client::force_release() and Client::kill_session().
 struct ForceReleaseOptions {
   // An explanation that is sent to the holder, of at most 256 bytes.
   std::string reason{};
-  // Revokes the lock immediately. Otherwise the holder is first asked to release it, and gets one TTL to do so.
+  // Acts at once and skips lock delays, although the holder may still be working. Only fencing then protects the
+  // resource.
   bool now = false;
-  // How long to wait for the outcome. Zero means request_timeout, plus 60 s unless `now` is set. Nothing is revoked
-  // after the timeout, so without `now` it must exceed the holder's TTL.
+  // How long to wait for the outcome. Zero means request_timeout, plus 120 s unless `now` is set. If it passes within
+  // the holder's first TTL, the holder has only been asked.
   std::chrono::milliseconds timeout{0};
 };
 
