@@ -36,3 +36,9 @@ conclave_test(coordination_test
     queue/away_test.cc queue/bad_days_test.cc session/old_requests_test.cc queue/turns_test.cc
     queue/attempt_history_test.cc queue/backlog_test.cc common/command_builder_test.cc
   DEPENDS conclave_coordination_checks)
+
+conclave_test(coordination_script_test SOURCES script_test.cc DEPENDS conclave_coordination_checks)
+if(TARGET coordination_script_test)
+  target_compile_definitions(coordination_script_test PRIVATE
+    CONCLAVE_COORDINATION_TESTDATA="${CMAKE_CURRENT_SOURCE_DIR}/testdata")
+endif()

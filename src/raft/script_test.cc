@@ -3,13 +3,11 @@
 //
 // To regenerate the traces, run this and review the diff:
 //   CONCLAVE_REWRITE=1 raft_test --gtest_filter='*Script*'
-#include <cstdlib>
-#include <filesystem>
-#include <fstream>
 #include <sstream>
 
 #include <gtest/gtest.h>
 
+#include "base/testing/scenario_files.h"
 #include "raft/describe.h"
 #include "raft/testing/cluster.h"
 #include "raft/testing/progress.h"
@@ -308,49 +306,15 @@ class Script {
 class ScriptTest : public testing::TestWithParam<std::string> {};
 
 TEST_P(ScriptTest, ProducesTheExpectedTrace) {
-  std::ifstream in(GetParam());
-  ASSERT_TRUE(in) << GetParam();
   Script script;
-  std::string actual;
-  std::string expected;
-  bool says_what = false;
-  bool asserts = false;
-  for (std::string line; std::getline(in, line);) {
-    expected += line + "\n";
-    if (line.starts_with("#")) {
-      says_what = true;
-      actual += line + "\n";
-    } else if (line.starts_with("> ")) {
-      asserts = asserts || line.starts_with("> assert ");
-      actual += line + "\n" + script.run(line.substr(2));
-    } else if (line.empty()) {
-      actual += "\n";
-    }
-  }
+  check_scenario(GetParam(), [&](const std::string& command) { return script.run(command); });
   EXPECT_EQ(script.unexpected_violation(), "");
-  EXPECT_TRUE(says_what) << "a scenario opens with what it shows";
-  EXPECT_TRUE(asserts) << "a scenario asserts its point beside the trace";
-  if (std::getenv("CONCLAVE_REWRITE") != nullptr) {  // NOLINT(concurrency-mt-unsafe)
-    std::ofstream(GetParam()) << actual;
-    return;
-  }
-  EXPECT_EQ(actual, expected);
 }
 
-std::vector<std::string> scripts() {
-  std::vector<std::string> paths;
-  for (const auto& entry : std::filesystem::directory_iterator(CONCLAVE_RAFT_TESTDATA)) {
-    if (entry.path().extension() == ".txt") paths.push_back(entry.path().string());
-  }
-  std::ranges::sort(paths);
-  return paths;
-}
-
-INSTANTIATE_TEST_SUITE_P(Scenarios, ScriptTest, testing::ValuesIn(scripts()),
-                         [](const auto& scenario) { return std::filesystem::path(scenario.param).stem().string(); });
+INSTANTIATE_TEST_SUITE_P(Scenarios, ScriptTest, testing::ValuesIn(scenarios_in(CONCLAVE_RAFT_TESTDATA)), scenario_name);
 
 TEST(ScriptSuite, HasThirtyScenariosAtLeast) {
-  EXPECT_GE(scripts().size(), 30U);
+  EXPECT_GE(scenarios_in(CONCLAVE_RAFT_TESTDATA).size(), 30U);
 }
 
 }  // namespace

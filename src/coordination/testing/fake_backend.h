@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <deque>
+#include <functional>
 #include <map>
 #include <set>
 #include <string>
@@ -12,12 +13,15 @@
 #include <fmt/format.h>
 
 #include "base/assert.h"
+#include "coordination/claims/session_end.h"
+#include "coordination/common/command_builder.h"
 #include "coordination/coordinator.h"
 #include "coordination/pool/pools.h"
 #include "coordination/queue/queues.h"
 #include "keyspace/common/wire.h"
 #include "keyspace/interface.h"
 #include "keyspace/keyspace.h"
+#include "keyspace/tables/feature_record.h"
 
 namespace conclave::coordination {
 
@@ -163,6 +167,7 @@ class FakeBackend : public SessionsBackend {
   void apply(const keyspace::CommandHeader& header, const std::string& body, BackendRequestId request_id = 0) {
     bool done = keyspace_.apply(LogIndex(++index_), Term(term), encode_command(header, body));
     while (!done) done = keyspace_.run_slice();
+    if (on_applied) on_applied(body, keyspace::last_applied_changes(keyspace_));
     coordinator_.on_applied(now, keyspace::last_applied_changes(keyspace_), request_id);
   }
   // Writes a key as an etcd client would. The default lease never expires.
@@ -187,6 +192,19 @@ class FakeBackend : public SessionsBackend {
     std::string body;
     keyspace::encode_expire({LeaseId(lease)}, body);
     apply({.kind = keyspace::CommandKind::kLeaseExpire, .term = Term(term)}, body);
+  }
+  // Like expire(), but held locks stay taken for their lock delays, as in node/leases/lease_manager.cc.
+  void expire_with_lock_delay(int64_t lease) {
+    const std::optional<std::string> body = encode_expiry_with_lock_delay(view_, LeaseId(lease), level);
+    if (!body) return expire(lease);
+    apply({.kind = keyspace::CommandKind::kInternal, .term = Term(term), .lease = LeaseId(lease)}, *body);
+  }
+  // Writes the record of the highest feature level, as the first leader of a cluster does.
+  void enable_all_features() {
+    level = kFeatureLevelMax;
+    const std::string value(1, static_cast<char>(kFeatureLevelMax));
+    apply({.kind = keyspace::CommandKind::kInternal},
+          CommandBuilder().put_record(keyspace::kFeatureLevelRecordKey, value, {}).build());
   }
 
   Coordinator& coordinator() { return coordinator_; }
@@ -215,6 +233,8 @@ class FakeBackend : public SessionsBackend {
   int64_t lease_age_ms = 0;  // how much of its TTL each lease has used up
   uint64_t level = 6;        // the cluster's feature level
   std::map<StreamId, std::deque<v1::SessionResponse>> sent;
+  // Sees each entry before the coordinator does.
+  std::function<void(const std::string& body, const keyspace::Applied& applied)> on_applied;
 
  private:
   // A large state is checked less often than after each step.
