@@ -11,8 +11,9 @@ from upgrade import MixedCluster, build_of
 
 from harness.codes import PERMISSION, USAGE
 from harness.exposed import ExposedCluster, enter_own_network
+from harness.releases import commit_of
 
-RELEASE = "a9e1d8bb"  # 0.7.0, the last one that served such clients by default
+RELEASE = commit_of("0.7.0")  # the last one that served such clients by default
 CURE = {"CONCLAVE_ALLOW_ANONYMOUS": "true"}
 
 
