@@ -26,6 +26,12 @@ std::expected<Duration, Error> timeout_of(const Io& io, const ForceReleaseOption
   return io.request_timeout() + (options.now ? 0ms : kDefaultBreakTime);
 }
 
+// The extra time is for the holder. Such a call therefore reads first, so that a cluster that is down does not block
+// the caller for all of that time.
+bool has_break_time(const ForceReleaseOptions& options) {
+  return !options.now && options.timeout == 0ms;
+}
+
 LockClaim claim_of(const v1::LockClaim& claim) {
   return {.key = claim.key(),
           .token = claim.token(),
@@ -133,6 +139,10 @@ std::expected<bool, Error> Client::force_release(const std::string& name, int64_
                                                  const ForceReleaseOptions& options) {
   const auto timeout = timeout_of(*io_, options);
   if (!timeout) return std::unexpected(timeout.error());
+  if (has_break_time(options)) {
+    const auto lock = describe_lock(name);
+    if (!lock && lock.error().kind == ErrorKind::kNotApplied) return std::unexpected(lock.error());
+  }
   const auto send = [&](auto method, auto request) -> std::expected<bool, Error> {
     request.set_name(name);
     request.set_token(token);
@@ -211,6 +221,10 @@ std::expected<SessionPage, Error> Client::list_sessions(const SessionListOptions
 std::expected<void, Error> Client::kill_session(int64_t session, const ForceReleaseOptions& options) {
   const auto timeout = timeout_of(*io_, options);
   if (!timeout) return std::unexpected(timeout.error());
+  if (has_break_time(options)) {
+    const auto found = describe_session(session);
+    if (!found && found.error().kind == ErrorKind::kNotApplied) return std::unexpected(found.error());
+  }
   const auto send = [&](auto method, auto request) {
     request.set_session(session);
     request.set_reason(options.reason);

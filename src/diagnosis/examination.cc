@@ -122,6 +122,9 @@ void Examination::on_failure(CallKind kind, std::string_view message, std::strin
 Examination::Report Examination::finish() {
   // The answers may have come in any order.
   std::ranges::sort(contended_locks_, {}, &ContendedLock::name);
+  if (options_.hides_notes) {
+    for (ContendedLock& lock : contended_locks_) lock.owner.clear_note();
+  }
   append(lock_problems(contended_locks_, long_wait_ms_), report_.locks.problems);
   std::ranges::stable_sort(report_.pools.problems, {}, &Problem::name);
   return std::move(report_);

@@ -33,6 +33,8 @@ class Examination {
     Duration long_wait = kDefaultLongWait;
     // No further page of pools, or of queues, is read beyond this many.
     size_t names_max = SIZE_MAX;
+    // The note of a lock can hold anything, so a report that leaves the company has none.
+    bool hides_notes = false;
   };
   enum class CallKind : uint8_t {
     kListLocks,

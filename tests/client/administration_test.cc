@@ -317,7 +317,10 @@ TEST(AdministrationTest, AServerThatHasNotBegunHasDoneNothing) {
   const auto asked = client->request_release("a lock");
   ASSERT_FALSE(asked);
   EXPECT_EQ(asked.error().kind, ErrorKind::kNotApplied) << asked.error().message;
+  const auto begin = BootClock::now();
   const auto killed = client->kill_session(7);
+  EXPECT_FALSE(client->force_release("a lock", 1));
+  EXPECT_LT(BootClock::now() - begin, 60s) << "the two minutes of a break are only for waiting on a holder";
   ASSERT_FALSE(killed);
   EXPECT_EQ(killed.error().kind, ErrorKind::kNotApplied) << killed.error().message;
   // The same holds on an established connection and for etcd's API, whose errors have no reason.

@@ -38,12 +38,6 @@ std::string strip_command_line(std::string text) {
   return text;
 }
 
-// The finding of a long wait ends with "which is held by CLIENT (NOTE)".
-std::string strip_note(const v1::Finding& finding) {
-  const std::string& text = finding.text();
-  return finding.name() == "long_wait" ? text.substr(0, text.find(" (", text.find("which is held by"))) : text;
-}
-
 void redact(Row& row) {
   const auto note = std::ranges::find(row, "note", &Field::name);
   // A lock's holder is shown as "CLIENT (NOTE)".
@@ -162,9 +156,9 @@ class Bundle {
   }
 
   void collect_diagnosis() {
-    Outcome<Diagnosis> diagnosis = diagnose(cluster_, diagnosis::kDefaultLongWait);
+    Outcome<Diagnosis> diagnosis = diagnose(cluster_, diagnosis::kDefaultLongWait, /*hides_notes=*/true);
     if (!diagnosis) return record_missing("doctor.txt", diagnosis.error().message);
-    for (v1::Finding& finding : diagnosis->findings) finding.set_text(strip_command_line(strip_note(finding)));
+    for (v1::Finding& finding : diagnosis->findings) finding.set_text(strip_command_line(finding.text()));
     add("doctor.txt", as_text(*diagnosis));
   }
 

@@ -29,7 +29,8 @@ constexpr const char* kNote = "note";
 
 class Doctor {
  public:
-  Doctor(Endpoints& cluster, Duration long_wait) : cluster_(cluster), long_wait_(long_wait) {}
+  Doctor(Endpoints& cluster, Duration long_wait, bool hides_notes)
+      : cluster_(cluster), long_wait_(long_wait), hides_notes_(hides_notes) {}
 
   Outcome<Diagnosis> run() {
     ASSIGN_OR_RETURN(const bool is_reachable, check_endpoints());
@@ -143,7 +144,7 @@ class Doctor {
   }
 
   void check_locks_and_work() {
-    diagnosis::Examination examination({.long_wait = long_wait_});
+    diagnosis::Examination examination({.long_wait = long_wait_, .hides_notes = hides_notes_});
     for (auto calls = examination.next_calls(); !calls.empty(); calls = examination.next_calls()) {
       for (const diagnosis::Examination::Call& call : calls) {
         if (examination.has_failed(call.kind)) continue;
@@ -180,14 +181,15 @@ class Doctor {
 
   Endpoints& cluster_;
   const Duration long_wait_;
+  const bool hides_notes_;
   std::map<std::string, std::string> endpoint_of_cluster_;
   Diagnosis diagnosis_;
 };
 
 }  // namespace
 
-Outcome<Diagnosis> diagnose(Endpoints& cluster, Duration long_wait) {
-  return Doctor(cluster, long_wait).run();
+Outcome<Diagnosis> diagnose(Endpoints& cluster, Duration long_wait, bool hides_notes) {
+  return Doctor(cluster, long_wait, hides_notes).run();
 }
 
 std::string as_text(const Diagnosis& diagnosis) {

@@ -18,7 +18,7 @@ struct Diagnosis {
 
 // Runs all checks. A lock waiter or a queued task that has waited `long_wait` or longer is reported as a finding. Fails
 // if access control refuses the user.
-[[nodiscard]] Outcome<Diagnosis> diagnose(Endpoints& cluster, Duration long_wait);
+[[nodiscard]] Outcome<Diagnosis> diagnose(Endpoints& cluster, Duration long_wait, bool hides_notes = false);
 [[nodiscard]] std::string as_text(const Diagnosis& diagnosis);
 [[nodiscard]] std::string as_json(const Diagnosis& diagnosis);
 

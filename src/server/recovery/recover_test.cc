@@ -169,8 +169,8 @@ TEST_F(RecoverTest, ANewClusterHasTheStateFarAboveTheOldRevisions) {
     EXPECT_EQ(identity.cluster, a.cluster);
     node::RecoveredReplica& found = directory.opened.replica.value();
     EXPECT_EQ(found.recovered.certainty, StateCertainty::kCertain);
-    EXPECT_EQ(found.recovered.last, (Position{.term = Term(4), .index = LogIndex(7)}));
-    EXPECT_EQ(found.recovered.commit, LogIndex(7));
+    EXPECT_EQ(found.recovered.last, (Position{.term = Term(4), .index = LogIndex(8)}));
+    EXPECT_EQ(found.recovered.commit, LogIndex(8));
     EXPECT_TRUE(found.recovered.snapshot.membership.is_voter(identity.node, found.recovered.vote.incarnation));
     EXPECT_EQ(found.recovered.snapshot.membership.members().size(), 2U);
     keyspace::Keyspace& keyspace = *found.keyspace;

@@ -77,7 +77,8 @@ TEST_F(RestoreTest, ServersOfOneFileAreOneCluster) {
   env::PosixClock clock;
   auto opened = node::Storage::open(*disk, clock, {.owner = {.cluster = a->cluster, .node = node_id_of("a")}}).value();
   node::RecoveredReplica& found = opened.replica.value();
-  EXPECT_EQ(found.recovered.last, (Position{.term = Term(2), .index = LogIndex(40)}));
+  // The pause of grants takes one more entry.
+  EXPECT_EQ(found.recovered.last, (Position{.term = Term(2), .index = LogIndex(41)}));
   EXPECT_EQ(keyspace::KeyspaceView(*found.keyspace).get("key7")->value, "vvvvvvv");
   // A different snapshot yields a different cluster id, even with the same servers.
   const auto other = restore({.file = write(snapshot(41)), .data = root_ + "/c", .name = "a", .join = join});
@@ -131,7 +132,7 @@ TEST_F(RestoreTest, BeginningAndDiscardingMayBeRepeated) {
     const node::RecoveredReplica& replica = begun.opened.replica.value();
     EXPECT_EQ(begun.generation.number, 77U);
     EXPECT_EQ(replica.keyspace->revision().value(), prepared.revision + 5);
-    EXPECT_EQ(replica.recovered.last.index, LogIndex(41));
+    EXPECT_EQ(replica.recovered.last.index, LogIndex(42));
     EXPECT_EQ(keyspace::KeyspaceView(*replica.keyspace).get("key7")->value, "vvvvvvv");
     EXPECT_EQ(read_origin(*begun.disk).value(), Origin());
     EXPECT_FALSE(read_identity(*begun.disk).value().is_prepared) << "an earlier release may now run on it";
