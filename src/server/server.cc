@@ -64,6 +64,7 @@ constexpr Duration kCertificateCheckInterval = std::chrono::hours(24);
 // Exit codes from sysexits.h: EX_SOFTWARE and EX_UNAVAILABLE.
 constexpr int kDivergedExitCode = 70;
 constexpr int kOutdatedExitCode = 69;
+constexpr int kClientsShutOutExitCode = 64;
 
 RequestedIdentity requested_identity(const ServerOptions& options, const StartupPlan& plan, env::Random& random) {
   RequestedIdentity claim{.identity = {.node = node_id_of(options.name), .name = options.name},
@@ -137,6 +138,7 @@ class ServerProcess final : public Server,
 
   void stop_removed();
   void check_peer_refusals();
+  void finish_access_check(const Status& verdict);
 
   void poll_monitors();
   void poll_memory();
@@ -170,6 +172,8 @@ class ServerProcess final : public Server,
   DescriptorCounter descriptors_;
   const ServiceManager service_manager_;
   bool has_client_ports_ = false;
+  bool is_access_check_deferred_ = false;
+  bool had_empty_directory_ = false;
   // These would start the replica, which publishes the client port, so they wait until that is open.
   std::vector<std::function<void()>> early_steps_;
   NodeId last_leader_;
@@ -237,7 +241,9 @@ Status ServerProcess::open_data() {
   if (refuses_anonymous()) RETURN_IF_ERROR(check_no_clients_are_shut_out(options_.data));
   ASSIGN_OR_RETURN(DataDirectory data,
                    open_data_directory(options_.data, clock_, claim, {.segment_bytes = options_.segment_bytes}));
-  RETURN_IF_ERROR(record_access_check(data, /*has_passed=*/refuses_anonymous()));
+  is_access_check_deferred_ = plan_.anonymous_clients != AnonymousClients::kNone && is_access_check_deferred(data);
+  had_empty_directory_ = !data.opened.replica;
+  if (!is_access_check_deferred_) RETURN_IF_ERROR(record_access_check(data, /*has_passed=*/refuses_anonymous()));
   const DirectoryContents contents = data.contents();
   RETURN_IF_ERROR(check_restored_join(*data.disk, contents.voters, plan_.servers));
   storage_ =
@@ -337,6 +343,9 @@ node::Replica& ServerProcess::start_replica(node::RecoveredReplica found, Durati
   service_ = std::make_unique<api::Service>(service_options(), *replica_, clock_);
   replica_->set_clients(*service_);
   start_timeline(is_restored);
+  // Only the founders of a cluster begin with its members.
+  if (is_access_check_deferred_ && had_empty_directory_ && !replica_->raft().membership().members().empty())
+    finish_access_check({});
   replica_->start(loop_.now());
   poll_memory();
   if (!options_.backups.directory.empty()) {
@@ -427,6 +436,17 @@ void ServerProcess::check_peer_refusals() {
     storage_->mark_removed(false);
   peers_->log_refusal_as_non_member();
   loop_.call_at(loop_.now() + kRefusalCheckInterval, [this] { check_peer_refusals(); });
+}
+
+void ServerProcess::finish_access_check(const Status& verdict) {
+  is_access_check_deferred_ = false;
+  if (verdict) {
+    storage_->record_access_check();
+  } else if (refuses_anonymous()) {
+    log_error("clients_shut_out", verdict.error().message);
+    log_flush();
+    std::_Exit(kClientsShutOutExitCode);
+  }
 }
 
 // ---- Monitoring ----
@@ -585,6 +605,8 @@ void ServerProcess::end_turn(Instant now) {
   peers_->links().flush();
   storage_->submit();
   if (service_ != nullptr) {
+    if (is_access_check_deferred_ && replica_->lag(now) != Duration::max())
+      finish_access_check(check_no_clients_are_shut_out(replica_->keyspace(), has_access_control()));
     service_->turn_end(now);
     state_change_logger_.poll(now, *replica_, service_->role(), service_->alarms().active());
   }

@@ -4,6 +4,7 @@
 open_ports_test.py [--conclave BINARY] [unittest's arguments]
 """
 import json
+import shutil
 import ssl
 
 from advice import Advice
@@ -102,6 +103,24 @@ class OpenPorts(Advice):
         self.assertEqual(watch.wait(), PERMISSION)
         self.assertNotIn("afterwards", watch.output())
         self.refusal("kv", "get", "key", code=PERMISSION)
+
+    def test_an_empty_server_does_not_shut_the_clients_of_its_cluster_out(self):
+        first = self.start_exposed(3, "--allow-anonymous")
+        servers = self.cluster
+        third = servers.servers[2]
+        self.as_admin(first, "init")
+        servers.wait_healthy()
+        self.as_admin(first, "kv", "put", "key", "value")
+        third.stop()
+        shutil.rmtree(third.data)
+        servers.flags = []
+        for _ in range(2):
+            third.start()
+            self.assertEqual(third.process.wait(timeout=60), USAGE)
+            self.assertIn("CONCLAVE_ALLOW_ANONYMOUS=true", third.log_tail())
+        self.as_admin(first, "auth", "init", *NEW_PASSWORD)
+        third.start()
+        servers.wait_healthy()
 
     def test_advice_for_clients_refused(self):
         server = self.start_exposed(1)

@@ -26,6 +26,10 @@ inline constexpr std::string_view kFilesLostReason = "files of the data director
 // ask, because a restart could destroy the last copy of the data.
 [[nodiscard]] inline std::string_view health_failure(Context& context) {
   if (context.replica().storage_state() == node::StorageState::kFilesLost) return kFilesLostReason;
+  // It exits if it then finds that it would turn the cluster's clients away (server/data/upgrade_check.h).
+  if (context.options().access.refuses_anonymous && !context.gate().rules().enabled() &&
+      context.replica().lag(context.now()) == Duration::max())
+    return "this server has just started, and has not caught up yet";
   return is_starting_voter(context) ? "this server has just started, and does not count towards the quorum yet" : "";
 }
 

@@ -8,6 +8,7 @@
 #include "conclave/v1/cluster.pb.h"
 #include "server/data/catch_up_mark.h"
 #include "server/data/formation_files.h"
+#include "server/data/upgrade_check.h"
 #include "server/log/log.h"
 
 namespace conclave::server {
@@ -171,6 +172,11 @@ void LocalStorage::save_origin(const Origin& origin) {
     if (const Status written = write_origin(disk, origin); !written)
       exit_after_failure("origin_not_written", "cannot record the directory's origin; exiting", written.error());
   });
+}
+
+void LocalStorage::record_access_check() {
+  // If this fails, the next start repeats the check.
+  run_file_work([&disk = *disk_] { (void)server::record_access_check(disk); }, {}, /*holds_log=*/false);
 }
 
 void LocalStorage::poll_catch_up(Instant now, const node::Replica& replica) {

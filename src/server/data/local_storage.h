@@ -50,6 +50,7 @@ class LocalStorage {
 
   // Returns whether the server has ever caught up since it got the directory (catch_up_mark.h).
   [[nodiscard]] bool has_caught_up() const { return has_caught_up_; }
+  void record_access_check();  // see upgrade_check.h
   // Called periodically. Records that the replica has caught up, once a restart would no longer undo that.
   void poll_catch_up(Instant now, const node::Replica& replica);
 

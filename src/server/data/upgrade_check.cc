@@ -3,12 +3,16 @@
 #include <string_view>
 
 #include "access/rules.h"
+#include "server/data/catch_up_mark.h"
 #include "server/data/formation_files.h"
 
 namespace conclave::server {
 namespace {
 
 constexpr std::string_view kAccessCheckedFile = "access-checked";
+constexpr std::string_view kAnonymousClientsCure =
+    "To go on serving everybody, set CONCLAVE_ALLOW_ANONYMOUS=true in the environment of every server, which earlier "
+    "releases ignore. Remove it after `conclave auth init`, or once the servers have --client-ca";
 
 // The commit index on disk may lag, so all entries count.
 bool ends_with_access_control(const node::RecoveredReplica& replica) {
@@ -29,7 +33,7 @@ bool ends_with_access_control(const node::RecoveredReplica& replica) {
 }
 
 bool has_served_anonymous_clients(env::Disk& disk) {
-  if (disk.open(kAccessCheckedFile, {})) return false;
+  if (disk.open(kAccessCheckedFile, {}) || has_catch_up_mark(disk)) return false;
   const Result<Identity> identity = read_identity(disk);
   if (!identity) return false;
   // Locking creates a file, so it waits until the directory is known to be a server's.
@@ -49,23 +53,35 @@ Status check_no_clients_are_shut_out(const std::string& path) {
   if (!disk || !has_served_anonymous_clients(**disk)) return {};
   return fail(ErrorCode::kInvalidArgument,
               "this server would turn its cluster's clients away: the data in {} is from an earlier release and has no "
-              "access control, and beyond loopback a caller needs a login or a certificate. The data is unchanged. To "
-              "go on serving everybody, set CONCLAVE_ALLOW_ANONYMOUS=true in the environment of every server, which "
-              "earlier releases ignore. Remove it after `conclave auth init`, or once the servers have --client-ca",
-              path);
+              "access control, and beyond loopback a caller needs a login or a certificate. The data is unchanged. {}",
+              path, kAnonymousClientsCure);
+}
+
+bool is_access_check_deferred(const DataDirectory& directory) {
+  const Origin::Kind origin = directory.origin.kind;
+  if (directory.doubt || (origin != Origin::Kind::kNone && origin != Origin::Kind::kFoundedAlone)) return false;
+  return !directory.has_caught_up && !directory.disk->open(kAccessCheckedFile, {});
+}
+
+Status check_no_clients_are_shut_out(const keyspace::Keyspace& keyspace, bool has_access_control) {
+  if (has_access_control || keyspace.revision() <= Revision(1)) return {};
+  return fail(ErrorCode::kInvalidArgument,
+              "this server would turn its cluster's clients away: the cluster is in use without access control, and "
+              "beyond loopback a caller needs a login or a certificate. {}",
+              kAnonymousClientsCure);
+}
+
+Status record_access_check(env::Disk& disk) {
+  const auto file = disk.open(kAccessCheckedFile, {.mode = env::OpenMode::kCreate});
+  if (file) return disk.sync_directory("");
+  return file.error().code == ErrorCode::kAlreadyExists ? Status() : std::unexpected(file.error());
 }
 
 Status record_access_check(const DataDirectory& directory, bool has_passed) {
   if (directory.doubt) return {};
   const bool is_new = !directory.opened.replica || directory.origin.kind == Origin::Kind::kPrepared;
   if (!is_new && !has_passed) return {};
-  const auto file = directory.disk->open(kAccessCheckedFile, {.mode = env::OpenMode::kCreate});
-  Status recorded;
-  if (file) {
-    recorded = directory.disk->sync_directory("");
-  } else if (file.error().code != ErrorCode::kAlreadyExists) {
-    recorded = std::unexpected(file.error());
-  }
+  const Status recorded = record_access_check(*directory.disk);
   // A full disk must not keep an upgraded server from starting. Its next start repeats the check.
   return is_new ? recorded : Status();
 }
