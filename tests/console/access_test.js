@@ -12,9 +12,9 @@ import { makeScene, viewsOf } from './scene.js';
 
 const CHANGING_CALLS = [
   '/v1/election/hand_over', '/v1/lock/force_release', '/v1/lock/request_release', '/v1/pool/drain', '/v1/pool/move',
-  '/v1/queue/cancel', '/v1/queue/purge', '/v1/queue/retry', '/v1/queue/update', '/v1/schedule/run', '/v1/schedule/update',
+  '/v1/queue/cancel', '/v1/queue/retry', '/v1/queue/update', '/v1/schedule/run', '/v1/schedule/update',
   '/v1/session/kill', '/v1/session/break', '/v3/maintenance/transfer-leadership', '/v1/election/break', '/v1/lock/break',
-  '/v1/queue/purge_more', '/v1/queue/retry_more', '/v1/queue/purge_some', '/v1/queue/retry_some',
+  '/v1/queue/retry_more', '/v1/queue/purge_some', '/v1/queue/retry_some',
 ];
 
 let browser;

@@ -72,6 +72,7 @@ class Sessions(Historian):
         began = time.monotonic()
         self.start(*self.servers)
         self.wait_healthy(*self.servers)
+        self.assertNotIn("leases", self.post("/v3/lease/leases", {}), "nobody can revoke the lease of the pause")
         commands = [("lock", "job"), ("elect", "api"), ("queue", "work", "jobs"), ("pool", "serve", "shards")]
         self.conclave("queue", "put", "jobs", "payload")
         self.conclave("pool", "create", "shards")

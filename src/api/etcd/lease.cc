@@ -11,6 +11,7 @@
 #include "api/call/stream_call.h"
 #include "base/assert.h"
 #include "base/mark.h"
+#include "coordination/common/retired_sessions.h"
 #include "etcd/rpc.pb.h"
 #include "keyspace/commands/validate.h"
 #include "keyspace/common/wire.h"
@@ -26,7 +27,8 @@ using keyspace::ErrorId;
 // Detects the leases that the cluster uses as timers. Clients must not renew or revoke them: that would alter a delay.
 bool is_internal_lease(const keyspace::Keyspace& keyspace, LeaseId id) {
   const keyspace::Lease* const lease = keyspace.tables().visible_lease(id);
-  return lease != nullptr && keyspace::is_cluster_lease(*lease);
+  return lease != nullptr &&
+         (keyspace::is_cluster_lease(*lease) || lease->records.contains(coordination::kGrantPauseRecordKey));
 }
 
 class GrantCall final : public UnaryCall {
@@ -297,7 +299,7 @@ class LeasesCall final : public SlicedCall {
       const std::vector<keyspace::LeaseInfo> leases = context().keyspace().leases(last_scanned_lease_, kLeasesPerStep);
       for (const keyspace::LeaseInfo& lease : leases) {
         const keyspace::Lease& whole = *context().keyspace().tables().visible_lease(lease.id);
-        if (keyspace::is_cluster_lease(whole) || check.is_hidden(whole)) continue;
+        if (is_internal_lease(context().keyspace(), lease.id) || check.is_hidden(whole)) continue;
         if (!check.require_list_lease(whole).allows()) {
           deny(check);
           return true;

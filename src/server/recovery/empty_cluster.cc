@@ -16,7 +16,8 @@ Result<int64_t> make_empty_cluster(const EmptyClusterOptions& options) {
   }
   keyspace::Keyspace keyspace;
   keyspace.skip(LogIndex(1));  // A snapshot covers at least one entry.
-  const OldState origin{.last = {.term = Term(1), .index = keyspace.applied()}, .above = options.above};
+  const OldState origin{
+      .last = {.term = Term(1), .index = keyspace.applied()}, .above = options.above, .may_have_holders = false};
   // Start in term 2, because servers take term 1 to mean that the cluster is still being created.
   ASSIGN_OR_RETURN(
       const RebuiltCluster cluster,

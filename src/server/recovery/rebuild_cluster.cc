@@ -67,7 +67,7 @@ Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewSe
   RebuiltCluster begun{.index = old.last.index, .revision_before = keyspace.revision().value()};
   begun.has_keys = keyspace.store().tree().totals({.kind = keyspace::KeyRange::Kind::kFrom}).live_keys > 0;
   node::retire_sessions(keyspace);
-  node::pause_grants(keyspace, coordination::kGrantPause);
+  if (old.may_have_holders) node::pause_grants(keyspace, coordination::kGrantPause);
   node::forget_members(keyspace.tables());
   coordination::mark_schedules_as_restored(keyspace.tables());
   ASSIGN_OR_RETURN(begun.revision, first_revision({.saved_revision = keyspace.revision().value(),

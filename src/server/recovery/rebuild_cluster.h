@@ -29,6 +29,7 @@ struct OldState {
   ClusterId cluster;
   Position last;
   int64_t above = 0;  // the operator's --above, or zero
+  bool may_have_holders = true;
 };
 struct RebuiltCluster {
   ClusterId cluster;
