@@ -227,6 +227,40 @@ TEST_F(ClientTest, ALeaderThatIsCutOffIsStoppedWhenTheJeopardyBegins) {
   }));
 }
 
+TEST_F(ClientTest, AWorkerThatIsCutOffLosesItsItemsWhenTheJeopardyBegins) {
+  auto& asked = this->asked();
+  Recorder<int64_t> assigned;
+  Recorder<int64_t> lost;
+  const auto worker = client.serve("pool", {.ttl = 2s,
+                                            .assigned = [&](const WorkItem& item) { assigned.add(item.token); },
+                                            .lost = [&](const WorkItem& item) { lost.add(item.token); }});
+  ASSERT_TRUE(worker);
+  cluster.assign("pool", "a", 7);
+  ASSERT_TRUE(assigned.wait_for(7));
+  cluster.set_silent(true);
+  EXPECT_TRUE(lost.wait_for(7)) << "the session is given up only after 45 s";
+
+  cluster.set_silent(false);
+  EXPECT_TRUE(asked.wait_for(v1::SessionRequest::kGiveBack));
+  ASSERT_TRUE(eventually([&] { return worker->deadline() > BootClock::now() + 1s; }));
+  EXPECT_FALSE(worker->token_of("a"));
+  cluster.assign("pool", "a", 8);
+  EXPECT_TRUE(assigned.wait_for(8));
+}
+
+TEST_F(ClientTest, AWorkerThatPausesInJeopardyKeepsItsItems) {
+  Recorder<int64_t> lost;
+  const auto worker = client.serve(
+      "pool", {.ttl = 2s, .lost = [&](const WorkItem& item) { lost.add(item.token); }, .stop_in_jeopardy = false});
+  ASSERT_TRUE(worker);
+  cluster.assign("pool", "a", 7);
+  ASSERT_EQ(worker->wait_token_of("a", kWaitTimeout), 7);
+  cluster.set_silent(true);
+  EXPECT_TRUE(eventually([&] { return !worker->token_of("a"); }));
+  cluster.set_silent(false);
+  EXPECT_TRUE(eventually([&] { return worker->token_of("a") == 7; }));
+}
+
 TEST_F(ClientTest, WhatAResumedSessionLostIsNeverHeldAgain) {
   Session session = open({.ttl = 1s});
   auto hold = session.lock("a", {.stop_in_jeopardy = false});

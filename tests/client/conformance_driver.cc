@@ -488,7 +488,8 @@ class Driver {
                                              items.stop(item, "WANTED");
                                              return false;
                                            },
-                                       .lost = [&](const WorkItem& item) { items.stop(item, "SESSION_EXPIRED"); }});
+                                       .lost = [&](const WorkItem& item) { items.stop(item, "SESSION_EXPIRED"); },
+                                       .stop_in_jeopardy = false});  // keep() stops sooner, and gives the item back.
     if (!worker) return std::unexpected(worker.error());
     std::list<std::jthread> keepers;
     for (; !closing_.stop_requested() && !(is_draining_ && worker->drain(milliseconds(100)));

@@ -74,7 +74,8 @@ class PoolServer {
             .told = [](const std::string& text) { print_progress(text); },
             .on_error = [this, &mailbox = context_.mailbox](
                             const client::Error&) { mailbox.post([this] { on_access_denied(); }); },
-            .changed = on_main_thread(&PoolServer::on_changed)};
+            .changed = on_main_thread(&PoolServer::on_changed),
+            .stop_in_jeopardy = false};  // The supervisor has deadlines of its own.
   }
 
   void on_assigned(const client::WorkItem& item) {

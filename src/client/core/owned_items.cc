@@ -60,9 +60,7 @@ std::vector<OwnedItems::Change> OwnedItems::recall_all() {
 }
 
 void OwnedItems::add(const v1::OwnedItem& assignment, std::vector<Change>& out) {
-  if (pending_returns_.contains({assignment.item(), assignment.token()}) ||
-      token_of(assignment.item()) == assignment.token())
-    return;
+  if (is_returning(assignment.item(), assignment.token()) || token_of(assignment.item()) == assignment.token()) return;
   lose(assignment.item(), out);
   const PoolItem item{.name = assignment.item(),
                       .token = assignment.token(),
@@ -83,9 +81,15 @@ void OwnedItems::lose(const std::string& item, std::vector<Change>& out) {
   recalled_items_.erase(item);
 }
 
-std::vector<OwnedItems::Change> OwnedItems::lose_all() {
+std::vector<OwnedItems::Change> OwnedItems::abandon_all() {
   std::vector<Change> out;
   while (!owned_items_.empty()) lose(std::string(owned_items_.begin()->first), out);
+  for (const Change& change : out) pending_returns_.insert({change.item.name, change.item.token});
+  return out;
+}
+
+std::vector<OwnedItems::Change> OwnedItems::lose_all() {
+  std::vector<Change> out = abandon_all();
   items_in_full_list_.clear();
   pending_returns_.clear();
   return out;

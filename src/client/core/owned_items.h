@@ -40,6 +40,8 @@ class OwnedItems {
   [[nodiscard]] std::vector<Change> recall_all();
   // Drops all items, because the session has ended or has left the pool.
   [[nodiscard]] std::vector<Change> lose_all();
+  // Drops all items although the session may still own them, and begins their return.
+  [[nodiscard]] std::vector<Change> abandon_all();
 
   // Returns the item's token, or zero if it is not owned.
   [[nodiscard]] int64_t token_of(const std::string& item) const;
@@ -48,6 +50,9 @@ class OwnedItems {
   // Marks the item as given back. Until end_return(), stale assignments with this token are ignored.
   void begin_return(const std::string& item, int64_t token);
   [[nodiscard]] bool has_pending_returns() const { return !pending_returns_.empty(); }
+  [[nodiscard]] bool is_returning(const std::string& item, int64_t token) const {
+    return pending_returns_.contains({item, token});
+  }
   void end_return(const std::string& item, int64_t token) { pending_returns_.erase({item, token}); }
 
  private:

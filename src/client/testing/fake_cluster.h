@@ -95,6 +95,19 @@ class FakeCluster {
       remove(name, owner.session);
     });
   }
+  // Assigns the item to every session.
+  void assign(const std::string& pool, const std::string& item, int64_t token) {
+    run_on_loop([&] {
+      for (const auto& [id, session] : sessions_) {
+        v1::SessionResponse assigned;
+        assigned.mutable_items()->set_pool(pool);
+        v1::OwnedItem& yours = *assigned.mutable_items()->add_yours();
+        yours.set_item(item);
+        yours.set_token(token);
+        push(id, std::move(assigned));
+      }
+    });
+  }
   void expire(int64_t session) {
     run_on_loop([&] {
       v1::SessionResponse ended;
@@ -417,6 +430,8 @@ class FakeCluster {
       ++revision_;
       enqueue_claim(request, request.campaign().name(), request.campaign().value(), true, response);
       notify_observers(request.campaign().name());
+    } else if (request.has_serve()) {
+      response.mutable_joined()->set_revision(++revision_);
     } else if (request.has_cancel()) {
       response.mutable_cancelled();
       for (const std::string& name : request.cancel().names()) remove(name, request.session());

@@ -172,6 +172,7 @@ class Worker::State final : public WorkingSession {
                                   : fmt::format("another worker has the name {}", options_.name));
       serve(true);
     } else if (const auto* const state = std::get_if<StateChanged>(&event)) {
+      if (state->state == SessionState::kJeopardy && stops_in_jeopardy()) return abandon_items();
       if (state->state != SessionState::kExpired && state->state != SessionState::kClosed) return;
       on_unregistered();
       const std::lock_guard lock(mutex_);
@@ -183,6 +184,31 @@ class Worker::State final : public WorkingSession {
     for (const PoolItem& item : rewritten) {
       const bool is_at_work = items_.token_of(item.name) == item.token && !items_.is_recalled(item.name);
       if (is_at_work && options_.changed) report_new_value(work_item_of(item));
+    }
+  }
+
+  // An application without the callback learns of a jeopardy only from token_of(), and so keeps its items.
+  [[nodiscard]] bool stops_in_jeopardy() const { return options_.stop_in_jeopardy && options_.lost; }
+
+  // Nothing would announce the loss of an item that arrives during a jeopardy.
+  [[nodiscard]] bool may_start_work() const {
+    const std::lock_guard lock(mutex_);
+    return !stops_in_jeopardy() || is_safe();
+  }
+
+  // The session may recover. The items then go back, because nobody works on them, but only once `lost` has returned.
+  void abandon_items() {
+    std::unique_lock lock(mutex_);
+    const std::vector<OwnedItems::Change> changes = items_.abandon_all();
+    changed_.notify_all();
+    lock.unlock();
+    for (const OwnedItems::Change& change : changes) {
+      apply_item_change(change);
+      call_back([this, item = change.item.name, token = change.item.token] {
+        post_to_worker([this, item, token] {
+          if (items_.is_returning(item, token)) send_return(item, token, {});
+        });
+      });
     }
   }
 
@@ -203,7 +229,7 @@ class Worker::State final : public WorkingSession {
     const WorkItem item = work_item_of(change.item);
     switch (change.kind) {
       case OwnedItems::Change::Kind::kAssigned:
-        if (is_leaving_ || (is_drained_ && options_.capacity == 0)) return return_item(item.name);
+        if (is_leaving_ || (is_drained_ && options_.capacity == 0) || !may_start_work()) return return_item(item.name);
         if (options_.assigned) call_back([this, item] { options_.assigned(item); });
         return;
       case OwnedItems::Change::Kind::kRecalled:
@@ -227,6 +253,10 @@ class Worker::State final : public WorkingSession {
       items_.begin_return(item, token);
       changed_.notify_all();
     }
+    send_return(item, token, error);
+  }
+
+  void send_return(const std::string& item, int64_t token, const std::string& error) {
     submit([pool = pool_, item, token, keep_ms = keep_ms_, error](
                SessionCore& core, Instant now) { return core.give_back(now, pool, item, token, keep_ms, error); },
            [this, item, token](const OperationEnded&) {

@@ -47,7 +47,8 @@ struct WorkerOptions {
   // Called when the cluster recalls an item. Return true if work on it has stopped, or return false and call
   // give_back() later.
   std::function<bool(const WorkItem& item)> wanted{};
-  // Called when an item is lost without being given back, because the session ended.
+  // Called when an item is no longer safely this worker's: the session has got into jeopardy or has ended. Stop the
+  // work before returning. If the session recovers, the item is given back, and may be assigned again with a new token.
   std::function<void(const WorkItem& item)> lost{};
   // Receives human-readable status messages, such as why the worker is waiting.
   std::function<void(const std::string& text)> told{};
@@ -56,6 +57,10 @@ struct WorkerOptions {
   // Called with the new value when an item's key was written again, also by this worker. The token stays the same.
   // Several writes may be reported as one.
   std::function<void(const WorkItem& item)> changed{};
+
+  // Calls `lost` as soon as jeopardy begins. Turn this off only for work that pauses in an outage, by calling
+  // token_of() before each step: `lost` may then come long after another worker has got the item.
+  bool stop_in_jeopardy = true;
 };
 
 // Serves a pool until it is destroyed, opening a new session whenever one is lost. Destroying it frees all items at
