@@ -11,7 +11,7 @@ from advice import Advice
 
 from harness import cluster, suite
 from harness.calls import encoded, fetch
-from harness.codes import FALSE, PERMISSION, UNAVAILABLE, USAGE
+from harness.codes import FALSE, PERMISSION, USAGE
 from harness.exposed import ExposedCluster, admin_socket, enter_own_network
 from harness.shell import CONCLAVE, wait_until
 
@@ -62,8 +62,12 @@ class OpenPorts(Advice):
                         ("kv", "get", "db/password", *ROOT_LOGIN)):
             with self.subTest(command):
                 self.assertIn(CURE, self.refusal(*command, code=PERMISSION))
-        # A client takes the end of its session's stream for a passing fault, and tries until its timeout.
-        self.assertIn(CURE, self.refusal("lock", "a", "--timeout", "3s", "--", "true", code=UNAVAILABLE))
+        for command in ("lock",), ("elect",), ("pool", "serve"), ("queue", "work"):
+            with self.subTest(command):
+                self.assertIn(CURE, self.refusal(*command, "a", "--", "true", code=PERMISSION))
+        for command in ("group", "join", "a", "b"), ("queue", "put", "a", "b"), ("queue", "take", "a"), ("group", "watch", "a"):
+            with self.subTest(command):
+                self.assertIn(CURE, self.refusal(*command, code=PERMISSION))
         self.assertEqual(self.as_admin(server, "kv", "get", "db/password"), "secret\n")
         for path in "/livez", "/readyz", "/health", "/metrics", "/version":
             self.assertEqual(self.as_stranger(server, path).status, 200, path)

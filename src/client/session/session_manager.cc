@@ -141,7 +141,7 @@ void SessionManager::give_up_opening(ManagedSession& managed, const Error& error
   process_output(managed);
 }
 
-void SessionManager::on_clusters_differ(const Error& error) {
+void SessionManager::on_refused(const Error& error) {
   std::vector<int64_t> opening;
   for (const auto& [id, managed] : sessions_) {
     if (managed->opened) opening.push_back(id);

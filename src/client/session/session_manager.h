@@ -62,7 +62,7 @@ class SessionManager final : public SessionStreamEvents {
 
   void on_connected(Instant now) override;
   void on_disconnected(Instant now) override;
-  void on_clusters_differ(const Error& error) override;
+  void on_refused(const Error& error) override;
   void on_response(Instant now, const v1::SessionResponse& response) override;
   void on_keep_alive_result(Instant now, int64_t session, Instant sent, SessionCore::KeepAliveResult kept) override;
   [[nodiscard]] v1::SessionIdentity identity_of(int64_t session) override;

@@ -229,7 +229,7 @@ void SessionStream::choose_cluster() {
     if (status.ok()) return;
     const Error error = clusters_differ_error(status);
     set_last_failure(error.message);
-    events_.on_clusters_differ(error);
+    events_.on_refused(error);
   });
 }
 
@@ -306,13 +306,16 @@ void SessionStream::connect(Instant now) {
   is_broken_ = false;
   call_ = channel_->open(rpc::sessions::kSession.path,
                          {.on_message = [this](ByteView message) { on_message(message); },
-                          .on_finished =
-                              [this](const net::GrpcStatus& status) {
-                                is_broken_ = true;
-                                unary_caller_.cluster_choice().on_call_failed(status);
-                                set_last_failure(fmt::format("{}: {}", server_name(), status.message), status);
-                              }});
+                          .on_finished = [this](const net::GrpcStatus& status) { on_finished(status); }});
   events_.on_connected(now);
+}
+
+void SessionStream::on_finished(const net::GrpcStatus& status) {
+  is_broken_ = true;
+  unary_caller_.cluster_choice().on_call_failed(status);
+  set_last_failure(fmt::format("{}: {}", server_name(), status.message), status);
+  // With access control, a server refuses single requests. It refuses the whole stream only if no login can help.
+  if (is_permission_denied(status)) events_.on_refused({ErrorKind::kRejected, reason_of(status), last_failure_});
 }
 
 void SessionStream::disconnect(Instant now) {

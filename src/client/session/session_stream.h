@@ -29,8 +29,8 @@ class SessionStreamEvents {
   virtual ~SessionStreamEvents() = default;
   virtual void on_connected(Instant now) = 0;
   virtual void on_disconnected(Instant now) = 0;
-  // No stream was opened, because the endpoints belong to different clusters.
-  virtual void on_clusters_differ(const Error& error) = 0;
+  // No stream can be had, because the endpoints belong to different clusters, or the server turns this caller away.
+  virtual void on_refused(const Error& error) = 0;
   virtual void on_response(Instant now, const v1::SessionResponse& response) = 0;
   virtual void on_keep_alive_result(Instant now, int64_t session, Instant sent, SessionCore::KeepAliveResult kept) = 0;
   // Returns what a unary call needs to act for the session, or an empty message if that has ended.
@@ -87,6 +87,7 @@ class SessionStream {
   void connect(Instant now);
   void disconnect(Instant now);
   void on_message(ByteView message);
+  void on_finished(const net::GrpcStatus& status);
   void on_keep_alive_result(Instant now, const v1::SessionsKept& kept);
   // Returns since when the server owes an answer that needs no waiting, or kNever.
   [[nodiscard]] Instant silent_since() const;
