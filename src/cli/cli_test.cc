@@ -152,10 +152,19 @@ TEST(UnaryCaller, TheReasonDecidesThatAWriteWasNotApplied) {
   EXPECT_TRUE(may_have_applied_after({.code = kCode, .message = "in new words"}));
   EXPECT_TRUE(
       may_have_applied_after({.code = kCode, .message = "this server lost its data", .reason = "UNKNOWN_OUTCOME"}));
-  // Servers of release 0.2.0 and etcd send only texts.
+  // Without a reason, as from etcd, the text decides.
   EXPECT_FALSE(
       may_have_applied_after({.code = kCode, .message = "the cluster has not begun: run `conclave init` once"}));
   EXPECT_TRUE(may_have_applied_after({.code = kCode, .message = "etcdserver: request timed out"}));
+}
+
+TEST(UnaryCaller, ACallThatTheServerDoesNotKnowNamesTheUpgrade) {
+  client::FakeCluster cluster(1);
+  Endpoints endpoints(parse_endpoints(cluster.endpoints()).value());
+  cluster.refuse_unary_calls(1, {net::grpc_code::kUnimplemented, "unknown method"});
+  const Failure failure = endpoints.failure_of(endpoints.call_at(0, "/conclave.v1.Sessions/Break", "", 60s));
+  EXPECT_EQ(failure.code, kNegativeResult);
+  EXPECT_TRUE(failure.message.contains("NOT_YET: the server is too old")) << failure.message;
 }
 
 TEST(UnaryCaller, AnIdempotentWriteThatIsNeverAnsweredMayHaveBeenApplied) {

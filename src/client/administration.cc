@@ -48,9 +48,7 @@ LockDescription lock_of(const v1::LockDescription& lock) {
   if (lock.has_owner()) out.owner = claim_of(lock.owner());
   for (const v1::LockClaim& waiter : lock.waiters()) out.waiters.push_back(claim_of(waiter));
   for (const v1::LockClaim& holder : lock.holders()) out.holders.push_back(claim_of(holder));
-  // Older servers do not list holders, and allow only one.
-  out.holding = lock.has_owner() ? std::max<int64_t>(1, lock.holding()) : 0;
-  if (out.owner && out.holders.empty() && lock.holding() == 0) out.holders.push_back(*out.owner);
+  out.holding = lock.holding();
   return out;
 }
 

@@ -68,6 +68,17 @@ TEST_F(AdministrationTest, AnUnsentChangeIsNotApplied) {
   EXPECT_EQ(asked("Sessions/Kill"), 0U);
 }
 
+TEST_F(AdministrationTest, ACallThatTheServerDoesNotKnowIsNotYet) {
+  ASSERT_TRUE(client.describe_lock("a"));
+  cluster.refuse_unary_calls(1, {net::grpc_code::kUnimplemented, "unknown method"});
+  const auto killed = client.kill_session(1, {.timeout = 20s});
+  ASSERT_FALSE(killed);
+  EXPECT_EQ(killed.error().kind, ErrorKind::kRejected);
+  EXPECT_EQ(killed.error().reason, "NOT_YET");
+  EXPECT_TRUE(killed.error().message.contains("upgrade all servers")) << killed.error().message;
+  EXPECT_EQ(asked("Sessions/Break"), 1U);
+}
+
 TEST_F(AdministrationTest, ATimeoutBelowNothingIsRejected) {
   const auto backwards = client.force_release("a", 7, {.timeout = -1ms});
   ASSERT_FALSE(backwards);

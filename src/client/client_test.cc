@@ -666,7 +666,7 @@ TEST_F(ClientTest, ATermEndsIfItsTransferStaysInDoubt) {
 }
 
 TEST_F(ClientTest, ALargeEnqueueIsRetriedIfItsCallHadAnEarlierIncarnation) {
-  const std::string path = "/conclave.v1.Queues/Enqueue";
+  const std::string path = "/conclave.v1.Queues/EnqueueMany";
   // Learning about the cluster must not use up the refusal.
   ASSERT_TRUE(client.put_task("emails", "first", std::string(20'000, 'v')));
   cluster.refuse_unary_calls(
@@ -675,7 +675,7 @@ TEST_F(ClientTest, ALargeEnqueueIsRetriedIfItsCallHadAnEarlierIncarnation) {
   ASSERT_TRUE(enqueued) << enqueued.error().reason;
   FakeCluster::Counts counts = cluster.counts();
   EXPECT_EQ(counts.unary[path], 3U);
-  v1::EnqueueRequest retry;
+  v1::EnqueueManyRequest retry;
   ASSERT_TRUE(retry.ParseFromString(counts.last_unary[path]));
   EXPECT_EQ(retry.identity().sequence(), 1U);
   EXPECT_EQ(retry.identity().incarnation(), 2U);

@@ -5,7 +5,6 @@
 #include <fmt/format.h>
 
 #include "base/claim_name.h"
-#include "base/moved_claim_note.h"
 #include "base/to_text.h"
 #include "text/plural.h"
 #include "text/quoting.h"
@@ -13,10 +12,6 @@
 
 namespace conclave::diagnosis {
 namespace {
-
-bool is_moved(const v1::LockClaim& claim) {
-  return claim.is_moved() || claim.note() == kMovedClaimNote;
-}
 
 // A shell ends an argument at a zero byte, so the command would delete another key.
 std::string how_to_delete(const v1::LockClaim& claim) {
@@ -28,7 +23,7 @@ std::string how_to_delete(const v1::LockClaim& claim) {
 
 std::string describe_key_in_line(const v1::LockClaim& claim) {
   const std::string key = to_short_text(claim.key());
-  if (!is_moved(claim)) return fmt::format("the key '{}', which is not a claim", key);
+  if (!claim.is_moved()) return fmt::format("the key '{}', which is not a claim", key);
   return fmt::format("the claim '{}', which {}", key,
                      claim.lease() == 0 ? "has lost its lease and never expires" : "has moved to another lease");
 }
@@ -40,7 +35,7 @@ bool is_foreign(const v1::LockClaim& claim) {
 }
 
 bool is_resumed_leader(const v1::LockClaim& claim) {
-  return is_foreign(claim) && claim.lease() != 0 && is_moved(claim);
+  return is_foreign(claim) && claim.lease() != 0 && claim.is_moved();
 }
 
 bool is_decimal_claim(const v1::LockClaim& claim) {
@@ -52,14 +47,12 @@ std::string describe_foreign_key(const std::string& name, const v1::LockClaim& o
 }
 
 std::string advice_on_foreign_key(const v1::LockClaim& owner) {
-  if (is_moved(owner)) {
+  if (owner.is_moved()) {
     return fmt::format(
         "The key may be data: then save its value, delete it, and put it again. Or an etcd client may still hold it. "
         "Once that client has stopped: {}.",
         how_to_delete(owner));
   }
-  if (owner.lease() == 0)
-    return "Release 0.4 finds no claim behind 4,096 older keys. Upgrade the servers, or use another name.";
   return fmt::format(
       "It has a lease, and is a group's member, data, or a claim of another recipe. Give the lock or election a name "
       "of its own, or "

@@ -3,7 +3,6 @@
 
 #include <gtest/gtest.h>
 
-#include "base/moved_claim_note.h"
 #include "diagnosis/examination.h"
 
 namespace conclave::diagnosis {
@@ -67,12 +66,10 @@ TEST(LockProblems, AClaimWithoutALeaseIsDeletedOnlyOnceItsClientHasStopped) {
   v1::LockDescription lock = described({.name = "orders", .holders = {1}, .waiters = {2}, .waited_ms = 1});
   lock.mutable_owner()->set_key("orders/1");
   lock.mutable_owner()->set_lease(0);
-  lock.mutable_owner()->set_note(std::string(kMovedClaimNote));
+  lock.mutable_owner()->set_is_moved(true);
   const Problems problems = lock_problems({ContendedLock(lock)}, kLongWaitMs);
   ASSERT_EQ(summary(problems), Texts{"lock_blocked orders"});
   EXPECT_TRUE(problems[0].finding().what_to_do().contains("has stopped: `conclave kv del orders/1`"));
-  lock.mutable_owner()->clear_note();  // only release 0.5 has nothing but the note
-  lock.mutable_owner()->set_is_moved(true);
   lock.mutable_owner()->set_lease(8);
   EXPECT_TRUE(lock_problems({ContendedLock(lock)}, kLongWaitMs).empty()) << "a resumed leader is healthy";
   lock.mutable_waiters(0)->set_age_ms(kLongWaitMs);

@@ -166,8 +166,7 @@ void Examination::list_retired_sessions(int64_t after) {
 void Examination::on_sessions(const v1::SessionList& list) {
   for (const v1::SessionDescription& session : list.sessions())
     append(session_problems(session, options_.prefix, long_wait_ms_), report_.locks.problems);
-  // An older server lists all sessions, and has no retired ones.
-  if (!list.more() || list.sessions().empty() || !list.sessions(0).is_retired()) return;
+  if (!list.more() || list.sessions().empty()) return;
   if (++session_pages_ < kSessionPagesMax) return list_retired_sessions(list.sessions().rbegin()->session());
   report_.locks.has_more = true;
 }

@@ -121,8 +121,6 @@ Problem deadlock_problem(const std::vector<ContendedLock>& locks, const Cycle& c
 
 ContendedLock::ContendedLock(const v1::LockDescription& lock) : name(lock.name()), owner(lock.owner()) {
   for (const v1::LockClaim& holder : lock.holders()) holders.push_back(holder.lease());
-  // An older server lists no holders.
-  if (holders.empty() && lock.has_owner()) holders.push_back(owner.lease());
   // Behind a key without a value, such as a lock's claim, a key with one is a candidate that is held up.
   const auto is_registered = [this](const v1::LockClaim& key) { return key.carries_value() && owner.carries_value(); };
   for (const v1::LockClaim& waiter : lock.waiters()) {

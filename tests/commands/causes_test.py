@@ -16,11 +16,10 @@ import subprocess
 from overloaded_server import overloaded_servers
 
 import conclave
-from harness import ROOT, cluster, shell, suite
+from harness import cluster, shell, suite
 from harness.child import TIED
 from harness.codes import FALSE, OK, PERMISSION, UNAVAILABLE, USAGE
 from harness.shell import CONCLAVE, wait_until
-from harness.suite import OPTIONS
 
 UNKNOWN = 79
 TIMEOUT = 5
@@ -201,20 +200,6 @@ class Causes(shell.Shell):
         self.expect_verbs([*ADDING, NEWEST[0]], (UNAVAILABLE,), "quota")
         self.expect_verbs(NEWEST[1:] + NAMED + OF_ANY_USER, (OK, FALSE), "", timeout=HANG // 2)
         self.expect_calls("NO_SPACE", "quota|space", only=("put", "put_task", "enqueue_if_absent"))
-
-    def test_a_held_feature_level(self):
-        servers = cluster.make(OPTIONS, 1)
-        self.addCleanup(servers.close)
-        # A server of feature level 5 saved this snapshot after `setting feature-level hold`.
-        self.conclave("snapshot", "restore", str(ROOT / "tests/commands/held-at-level-5.snapshot"), "--name", "n1",
-                      "--data", str(servers.servers[0].data))
-        servers.start()
-        self.environment["CONCLAVE_ENDPOINTS"] = servers.endpoints
-        self.create_names()
-        self.expect_verbs(NEWEST, (FALSE,), "setting feature-level raise")
-        self.expect_calls("NOT_YET", "setting feature-level raise", only=("enqueue_if_absent", "create_queue"))
-        self.conclave("setting", "feature-level", "raise")
-        self.expect_verbs(NEWEST, (OK,), "", timeout=HANG // 2)
 
     def enable_access_control(self):
         self.start_with_names()

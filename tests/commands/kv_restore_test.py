@@ -8,11 +8,10 @@ import threading
 
 from call_relay import DATA_FRAME, Relay
 
-from harness import ROOT, cluster, shell, suite
+from harness import shell, suite
 from harness.calls import call, encoded
 from harness.codes import FALSE, LOCAL_IO, OK, PERMISSION, UNAVAILABLE, USAGE
 from harness.shell import wait_until
-from harness.suite import OPTIONS
 
 UNFINISHED = 79
 HOUR_MS = 3_600_000
@@ -344,25 +343,6 @@ class Tasks(Restores):
         waiting.wait_for("another restore")
         self.assertEqual((waiting.wait(), self.values("jobs/")), (FALSE, {}))
         self.assertNotIn("paused", self.settings("jobs"))
-
-    def test_a_file_and_a_cluster_of_feature_level_5(self):
-        current = self.environment["CONCLAVE_ENDPOINTS"]
-        old = cluster.make(OPTIONS, 1)
-        self.addCleanup(old.close)
-        self.conclave("snapshot", "restore", str(ROOT / "tests/commands/held-at-level-5.snapshot"), "--name", "n1",
-                      "--data", str(old.servers[0].data))
-        old.start()
-        self.environment["CONCLAVE_ENDPOINTS"] = old.endpoints
-        self.conclave("queue", "put", "app/jobs", "x", "--task", "later", "--delay", "1h")
-        self.conclave("kv", "put", "app/key", "v")
-        self.save()
-        self.wipe("app/")
-        self.assertIn("feature-level raise", self.refusal("kv", "restore", "backup", "app/", "--yes", "--tasks", code=FALSE))
-        self.restore("app/")
-        self.assertEqual(self.conclave("kv", "ls", "app/", "-o", "value"), "app/key\n")
-        self.environment["CONCLAVE_ENDPOINTS"] = current
-        self.restore("app/", "--tasks")
-        self.assert_delayed("app/jobs", "later")
 
 
 class Interrupted(Restores):

@@ -9,7 +9,7 @@ import grpc
 
 ETCD_TEXT = "etcdserver: too many requests"
 NATIVE_TEXT = "OVERLOADED: the server is overloaded; nothing was done: try again later"
-# Clients ask this first, and an older server does not know it.
+# Clients ask this first, and go on if it is unknown.
 SURVEY = ("/conclave.v1.Endpoint/", "/v1/endpoint/")
 
 

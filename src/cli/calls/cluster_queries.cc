@@ -8,7 +8,6 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include "base/feature_levels.h"
 #include "base/reasons.h"
 #include "cli/calls/with_client.h"
 #include "cli/output/json.h"
@@ -60,12 +59,6 @@ Section section_of(const char* name, const ListResult<Entry>& found, ToRow to_ro
   Section section{.name = name, .has_more = found.has_more, .is_partial = found.is_partial};
   for (const Entry& entry : found.entries) section.rows.push_back(to_row(entry));
   return section;
-}
-
-// For lists from which the server leaves out what the user may not see.
-Listing filtered_listing_of(Endpoints& cluster, Section section, const Query& query) {
-  section.is_partial = may_hide_names(cluster, section.is_partial);
-  return listing_of(std::move(section), query);
 }
 
 // Fetches the remaining TTLs of several leases. A lease that has ended, or that the user may not see, gets an empty
@@ -409,11 +402,7 @@ Outcome<ListResult<v1::LockDescription>> list_locks(Endpoints& cluster, const Qu
   request.set_prefix(query.prefix);
   request.set_count(kPageSize);
   request.set_only_waited_for(query.only_contended);
-  return read_pages(cluster, rpc::locks::kList, request, query, &v1::LockList::locks,
-                    [&](v1::ListLocks& next, const auto&, const v1::LockDescription& lock) {
-                      next.set_after(lock.name());
-                      return !query.only_contended || lock.waiting() > 0;  // An older server ignores the filter.
-                    });
+  return read_pages(cluster, rpc::locks::kList, request, query, &v1::LockList::locks, continue_after_name(query));
 }
 
 Outcome<ListResult<v1::PoolDescription>> list_pools(Endpoints& cluster, const Query& query) {
@@ -433,19 +422,14 @@ Outcome<ListResult<v1::SessionDescription>> list_sessions(Endpoints& cluster, co
   return read_pages(cluster, rpc::sessions::kList, request, query, &v1::SessionList::sessions,
                     [&](v1::ListSessions& next, const auto&, const v1::SessionDescription& session) {
                       next.set_after(session.session());
-                      // An older server ignores the user.
-                      return session.description().starts_with(query.prefix) &&
-                             (query.user.empty() || session.user() == query.user);
+                      return session.description().starts_with(query.prefix);
                     });
 }
 
 Outcome<v1::LockDescription> describe_lock(Endpoints& cluster, const std::string& name) {
   v1::DescribeLock request;
   request.set_name(name);
-  ASSIGN_OR_RETURN(auto lock, cluster.read(rpc::locks::kDescribe, request));
-  if (lock.has_owner() && lock.holders().empty()) *lock.add_holders() = lock.owner();
-  lock.set_holding(std::max<int64_t>(lock.holding(), lock.holders_size()));
-  return lock;
+  return cluster.read(rpc::locks::kDescribe, request);
 }
 
 Outcome<v1::ElectionDescription> describe_election(Endpoints& cluster, const std::string& name) {
@@ -492,12 +476,12 @@ Outcome<Listing> query_locks(Endpoints& cluster, const Query& query) {
                times.field(owner.lease()),
                number_field("waiters", lock.waiting()),
                std::move(holder),
-               only_in_json(number_field("holders", std::max<int64_t>(lock.holding(), 1))),
+               only_in_json(number_field("holders", lock.holding())),
                only_in_json({.name = "holders_at_least", .json = lock.holding() == kCountedHoldersMax}),
                only_in_json(id_field("session", owner.lease())),
                only_in_json(text_field("note", owner.note()))};
   };
-  return filtered_listing_of(cluster, section_of("locks", locks, to_row), query);
+  return listing_of(section_of("locks", locks, to_row), query);
 }
 
 Outcome<Listing> query_elections(Endpoints& cluster, const Query& query) {
@@ -522,8 +506,8 @@ Outcome<Listing> query_elections(Endpoints& cluster, const Query& query) {
     leases.push_back(elections.entries[i].leader().lease());
   }
   const RemainingTtls times(cluster, std::move(leases));
-  return filtered_listing_of(
-      cluster, section_of("elections", elections, [&](const auto& each) { return election_row(each, times); }), query);
+  return listing_of(section_of("elections", elections, [&](const auto& each) { return election_row(each, times); }),
+                    query);
 }
 
 Outcome<Listing> query_groups(Endpoints& cluster, const Query& query) {
@@ -536,7 +520,7 @@ Outcome<Listing> query_groups(Endpoints& cluster, const Query& query) {
   const auto to_row = [](const v1::GroupSummary& group) {
     return Row{text_field("name", group.name()), number_field("members", group.members())};
   };
-  return filtered_listing_of(cluster, section_of("groups", groups, to_row), query);
+  return listing_of(section_of("groups", groups, to_row), query);
 }
 
 Outcome<PoolListing> query_pool(Endpoints& cluster, const std::string& name, const Query& query) {
@@ -571,7 +555,7 @@ Outcome<Listing> query_pools(Endpoints& cluster, const Query& query) {
     return std::move(one.listing);
   }
   ASSIGN_OR_RETURN(const auto pools, list_pools(cluster, query));
-  Listing listing = filtered_listing_of(cluster, section_of("pools", pools, pool_row), query);
+  Listing listing = listing_of(section_of("pools", pools, pool_row), query);
   for (const v1::PoolDescription& pool : pools.entries) remark_on_workers(pool, listing);
   return listing;
 }
@@ -579,7 +563,7 @@ Outcome<Listing> query_pools(Endpoints& cluster, const Query& query) {
 Outcome<Listing> query_queues(Endpoints& cluster, const Query& query) {
   if (query.name) return query_queue(cluster, strip_trailing_slashes(*query.name), query);
   ASSIGN_OR_RETURN(const auto queues, list_queues(cluster, query));
-  Listing listing = filtered_listing_of(cluster, section_of("queues", queues, queue_row), query);
+  Listing listing = listing_of(section_of("queues", queues, queue_row), query);
   if (queues.entries.empty()) listing.notice += "; a queue is listed after `conclave queue create`, `put` or `work`";
   for (const v1::QueueDescription& queue : queues.entries) remark_on_workers(queue, listing);
   return listing;
@@ -589,8 +573,8 @@ Outcome<Listing> query_sessions(Endpoints& cluster, const Query& query) {
   if (query.name) return query_session(cluster, *query.name);
   ASSIGN_OR_RETURN(const auto sessions, list_sessions(cluster, query, true));
   const bool has_users = std::ranges::any_of(sessions.entries, [](const auto& each) { return !each.user().empty(); });
-  return filtered_listing_of(
-      cluster, section_of("sessions", sessions, [&](const auto& each) { return session_row(each, has_users); }), query);
+  return listing_of(section_of("sessions", sessions, [&](const auto& each) { return session_row(each, has_users); }),
+                    query);
 }
 
 Outcome<Listing> query_members(Endpoints& cluster, const Query& query) {
@@ -622,20 +606,7 @@ void tell_if_names_are_hidden(const ConnectionFlags& common) {
   v1::ListQueues request;
   request.set_count(1);
   const auto page = cluster->read(rpc::queues::kList, request);
-  if (page && may_hide_names(*cluster, page->partial())) print_progress(kOnlyWhatUserMaySee);
-}
-
-bool may_hide_names(Endpoints& cluster, bool is_partial) {
-  if (is_partial) return true;
-  const auto settings = cluster.read(rpc::cluster::kGetSettings);
-  if (settings && settings->feature_level() >= kPartialListsFeatureLevel) return false;
-  etcdserverpb::RangeRequest all;
-  all.set_key(std::string(1, '\0'));
-  all.set_range_end(all.key());
-  all.set_count_only(true);
-  all.set_serializable(true);
-  const auto counted = cluster.read(rpc::etcd::kv::kRange, all);
-  return !counted && counted.error().code == kPermission;
+  if (page && page->partial()) print_progress(kOnlyWhatUserMaySee);
 }
 
 Outcome<int64_t> parse_session_id(const std::string& text) {

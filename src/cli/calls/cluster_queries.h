@@ -1,5 +1,4 @@
-// Reads locks, elections, groups, pools, queues, sessions and members from a cluster, following pagination. Fields that
-// an older server does not report stay empty.
+// Reads locks, elections, groups, pools, queues, sessions and members from a cluster, following pagination.
 #pragma once
 
 #include <cstdint>
@@ -41,7 +40,7 @@ template <class Entry>
 struct ListResult {
   std::vector<Entry> entries;
   bool has_more = false;    // Query::limit truncated the list
-  bool is_partial = false;  // the server says that the user may not see everything; see may_hide_names()
+  bool is_partial = false;  // the server says that the user may not see everything
 };
 [[nodiscard]] Outcome<ListResult<v1::LockDescription>> list_locks(Endpoints& cluster, const Query& query);
 [[nodiscard]] Outcome<ListResult<v1::PoolDescription>> list_pools(Endpoints& cluster, const Query& query);
@@ -55,9 +54,6 @@ struct ListResult {
 // Returns the cluster's status as the leader sees it, or as another server does if there is no leader.
 [[nodiscard]] Outcome<v1::StatusResponse> cluster_view(Endpoints& cluster);
 
-// Returns whether access control may keep names from the user, so that a list can be incomplete. `is_partial` is
-// what that list has said, which older servers do not.
-[[nodiscard]] bool may_hide_names(Endpoints& cluster, bool is_partial);
 // Says on standard error that a list of pools or queues is incomplete, if it is.
 void tell_if_names_are_hidden(const ConnectionFlags& common);
 // Returns the listing of one section, with a notice if it is empty or partial.

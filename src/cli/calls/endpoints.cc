@@ -223,13 +223,6 @@ std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
   }
 }
 
-Failure Endpoints::failure_of_call(std::string_view path, const Answer& answer) {
-  if (answer.status.code != net::grpc_code::kUnimplemented || answer.status.reason == reason::kOpsPort)
-    return failure_of(answer);
-  return {kUnavailable, fmt::format("{} does not support the call {}", at(answer.endpoint).text(), path.substr(1)),
-          "It runs an older version of Conclave, or etcd. `conclave status` shows the versions.", answer.status.reason};
-}
-
 Failure Endpoints::failure_of(const Answer& answer) {
   const bool is_silence =
       answer.status.code == net::grpc_code::kUnavailable || answer.status.code == net::grpc_code::kDeadlineExceeded;
@@ -252,6 +245,10 @@ Failure Endpoints::explain_status(const Answer& answer) const {
   if (answer.may_have_applied) return unknown_outcome_failure(text);
   if (client::do_clusters_differ(answer.status)) {
     return {kUnavailable, client::clusters_differ_error(answer.status).message, ""};
+  }
+  if (client::is_unknown_call(answer.status)) {
+    return {kNegativeResult, client::unknown_call_error(at(answer.endpoint).text()).message,
+            "It runs an older version of Conclave, or etcd. `conclave status` shows the versions."};
   }
   if (reason == reason::kPlaceUnknown) return {kUnavailable, text, "Run the command again."};
   if (reason == reason::kWrongCluster) {

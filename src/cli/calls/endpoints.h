@@ -87,7 +87,7 @@ class Endpoints {
   Outcome<Response> ask(rpc::Method<Request, Response> method, const Request& request, RetryPolicy retry_policy,
                         Duration timeout) {
     const Answer answer = call(method.path, request.SerializeAsString(), retry_policy, timeout);
-    if (!answer.status.ok()) return std::unexpected(failure_of_call(method.path, answer));
+    if (!answer.status.ok()) return std::unexpected(failure_of(answer));
     Response response;
     if (!response.ParseFromString(answer.message)) return std::unexpected(unparsable_response_failure(answer.endpoint));
     return response;
@@ -117,7 +117,6 @@ class Endpoints {
 
  private:
   [[nodiscard]] Failure explain_status(const Answer& answer) const;
-  [[nodiscard]] Failure failure_of_call(std::string_view path, const Answer& answer);
 
   Duration timeout_;
   env::PosixClock clock_;

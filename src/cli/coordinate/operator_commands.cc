@@ -69,12 +69,9 @@ Outcome<v1::LockClaim> find_holder(Endpoints& cluster, const Arguments& argument
 
 Failure failure_of_break(Endpoints& cluster, const Answer& answer) {
   Failure failure = cluster.failure_of(answer);
-  if (answer.status.code == net::grpc_code::kUnimplemented) {
-    failure = {kNegativeResult, "this server is too old to wait for the holder: upgrade all servers", "",
-               reason::kNotYet};
-  } else if (answer.status.reason == reason::kPermissionDenied) {
+  if (answer.status.reason == reason::kPermissionDenied) {
     failure.message = answer.status.message;
-  } else if (answer.status.reason != reason::kNotYet) {
+  } else if (!client::is_unknown_call(answer.status)) {
     return failure;
   }
   failure.hint =
@@ -135,11 +132,6 @@ Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
   ASSIGN_OR_RETURN(const bool held, take_lock(cluster, arguments, holder));
-  if (!held && diagnosis::is_decimal_claim(holder)) {
-    return failed(
-        kNegativeResult,
-        fmt::format("the key '{}' was already gone, or the server is of release 0.5 and has left it", holder.key()));
-  }
   if (!held) {
     return failed(kNegativeResult, fmt::format("token {} had already released '{}'", holder.token(), name));
   }
@@ -186,8 +178,8 @@ std::vector<Failure> end_sessions(Endpoints& cluster, const Arguments& arguments
        cluster.call_many(waits ? rpc::sessions::kBreak.path : rpc::sessions::kKill.path, requests, timeout)) {
     // A session that is not found has ended by itself, or by an earlier attempt of the same call.
     if (answer.status.ok() || answer.status.code == net::grpc_code::kNotFound) continue;
-    const bool is_too_old = answer.status.code == net::grpc_code::kUnimplemented;
-    failures.push_back(is_too_old ? failure_of_break(cluster, answer) : cluster.failure_of(answer));
+    failures.push_back(client::is_unknown_call(answer.status) ? failure_of_break(cluster, answer)
+                                                              : cluster.failure_of(answer));
   }
   return failures;
 }

@@ -109,7 +109,6 @@ Outcome<> run_set(const Arguments& arguments) {
   if (!changes.delay && !changes.rejoin && !has_pace)
     return failed(kUsage, "give --delay, --rejoin or --moves-per-minute");
   ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
-  // The pace comes first, because an older cluster refuses it, and nothing should have changed then.
   if (has_pace) {
     RETURN_IF_ERROR(
         outcome_of(client.set_pool_pace(arguments.pool, static_cast<uint32_t>(arguments.moves_per_minute))));

@@ -27,10 +27,6 @@ using client::Task;
 
 // A deletion may be the command's own completion of its task, so the command gets this long to end by itself.
 constexpr Duration kDeletionGrace = 2s;
-// Older servers do not announce that a running task was overwritten, so the worker also reads the revisions this often.
-constexpr Duration kOverwriteCheckInterval = 1s;
-// The servers limit the operations of one transaction to this number.
-constexpr size_t kKeysPerReadMax = 128;
 
 // The task's key, which is also its command's name.
 std::string key_of(const Task& task) {
@@ -84,7 +80,7 @@ class QueueWorker {
       const bool is_ending = is_draining_ && running_.empty();
       if (is_ending && (exits_without_waiting_ || is_all_confirmed())) return exit_with(exit_code_);
       const Instant poll_at = is_ending || !waiting_.empty() ? boot_clock_now() + kWorkerPollInterval : kNever;
-      const SupervisorEvents events = supervisor_.wait(std::min({poll_at, evict_lost_tasks(), check_for_overwrites()}));
+      const SupervisorEvents events = supervisor_.wait(std::min(poll_at, evict_lost_tasks()));
       supervisor_.crash_if_guardian_died();
       if (is_termination_signal(events.signal)) on_termination_signal();
       for (const CommandEnd& end : events.ended) on_end(end);
@@ -232,32 +228,6 @@ class QueueWorker {
     for (const auto& [key, running] : running_) supervisor_.evict(key, "is lost");
   }
 
-  // Returns when the next check is due.
-  [[nodiscard]] Instant check_for_overwrites() {
-    if (running_.empty() || checks_in_flight_ > 0) return kNever;
-    if (boot_clock_now() < next_check_at_) return next_check_at_;
-    next_check_at_ = boot_clock_now() + kOverwriteCheckInterval;
-    for (auto next = running_.begin(); next != running_.end(); ++checks_in_flight_) {
-      client::Transaction reads{.omits_values = true};
-      for (; next != running_.end() && reads.reads.size() < kKeysPerReadMax; ++next) reads.reads.push_back(next->first);
-      reader_.read(std::move(reads), [this](const KeyReader::Keys& keys) { on_revisions(keys); });
-    }
-    return kNever;
-  }
-
-  void on_revisions(const KeyReader::Keys& keys) {
-    --checks_in_flight_;
-    if (!keys) return;
-    for (const std::optional<client::KeyValue>& key : *keys) {
-      const auto found = key ? running_.find(key->key) : running_.end();
-      if (found == running_.end()) continue;
-      // A key that was created after the assignment follows a deletion, which the cluster does announce.
-      const int64_t token = found->second.task.token;
-      if (key->create_revision > token || key->mod_revision < token) continue;
-      on_put_again(found->second.task);
-    }
-  }
-
   void on_put_again(const Task& task) {
     const auto found = running_.find(key_of(task));
     if (found == running_.end() || found->second.task.token != task.token) return;
@@ -344,8 +314,6 @@ class QueueWorker {
   const WorkerContext& context_;
   std::list<Task> waiting_;                     // `is_large` is set while the value is being read
   std::map<std::string, RunningTask> running_;  // by key
-  Instant next_check_at_{};
-  size_t checks_in_flight_ = 0;
   size_t unconfirmed_results_ = 0;
   bool was_signalled_ = false;
   bool is_draining_ = false;

@@ -72,20 +72,12 @@ void print_next_runs(const Arguments& arguments, const v1::ScheduleChanged& chan
   }
 }
 
-// An older server ignores the setting that it does not know.
-Outcome<> check_start_limit(const Arguments& arguments, const v1::ScheduleChanged& changed) {
-  if (arguments.settings.start_within_ms() == 0 || changed.schedule().settings().has_start_within_ms()) return {};
-  return std::unexpected(Failure{
-      kNegativeResult, "NOT_YET: the server is too old for --start-within, and has stored the schedule without it",
-      "Upgrade all servers of the cluster.", reason::kNotYet});
-}
-
 Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
   v1::CreateSchedule request;
   request.set_name(arguments.name);
   request.set_replace(arguments.replaces);
   ASSIGN_OR_RETURN(*request.mutable_settings(), settings_of(arguments));
-  auto changed = call_schedules(cluster, rpc::schedules::kCreate, request, RetryPolicy::kIdempotentWrite);
+  auto changed = cluster.ask(rpc::schedules::kCreate, request, RetryPolicy::kIdempotentWrite, cluster.timeout());
   if (!changed) {
     if (changed.error().reason == reason::kScheduleDiffers) {
       changed.error().hint = fmt::format("`conclave schedules {}` shows its settings, and --replace changes them.",
@@ -93,19 +85,17 @@ Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
     }
     return std::unexpected(changed.error());
   }
-  RETURN_IF_ERROR(check_start_limit(arguments, *changed));
   print_next_runs(arguments, *changed);
   return {};
 }
 
 Outcome<v1::ScheduleChanged> update(const Arguments& arguments, Endpoints& cluster, v1::UpdateSchedule request) {
   request.set_name(arguments.name);
-  return call_schedules(cluster, rpc::schedules::kUpdate, request, RetryPolicy::kIdempotentWrite);
+  return cluster.ask(rpc::schedules::kUpdate, request, RetryPolicy::kIdempotentWrite, cluster.timeout());
 }
 
 Outcome<> update_and_print(const Arguments& arguments, Endpoints& cluster, const v1::UpdateSchedule& request) {
   ASSIGN_OR_RETURN(const v1::ScheduleChanged changed, update(arguments, cluster, request));
-  RETURN_IF_ERROR(check_start_limit(arguments, changed));
   print_next_runs(arguments, changed);
   return {};
 }
@@ -142,7 +132,8 @@ Outcome<> reset(const Arguments& arguments, Endpoints& cluster) {
 Outcome<> run_now(const Arguments& arguments, Endpoints& cluster) {
   v1::RunSchedule request;
   request.set_name(arguments.name);
-  ASSIGN_OR_RETURN(const auto run, call_schedules(cluster, rpc::schedules::kRun, request, RetryPolicy::kNonIdempotent));
+  ASSIGN_OR_RETURN(const auto run,
+                   cluster.ask(rpc::schedules::kRun, request, RetryPolicy::kNonIdempotent, cluster.timeout()));
   fmt::print("{}\n", arguments.json ? json_message(run) : escape_controls(run.task()));
   return {};
 }
@@ -150,7 +141,7 @@ Outcome<> run_now(const Arguments& arguments, Endpoints& cluster) {
 Outcome<> erase(const Arguments& arguments, Endpoints& cluster) {
   v1::DeleteSchedule request;
   request.set_name(arguments.name);
-  RETURN_IF_ERROR(call_schedules(cluster, rpc::schedules::kDelete, request, RetryPolicy::kNonIdempotent));
+  RETURN_IF_ERROR(cluster.ask(rpc::schedules::kDelete, request, RetryPolicy::kNonIdempotent, cluster.timeout()));
   fmt::print("deleted schedule '{}'; its tasks stay in the queue\n", escape_controls(arguments.name));
   return {};
 }

@@ -8,7 +8,6 @@
 
 #include "calendar/time_zone.h"
 #include "cli/output/json.h"
-#include "client/work/newer_calls.h"
 #include "diagnosis/schedule_problems.h"
 #include "text/durations.h"
 #include "text/quoting.h"
@@ -108,12 +107,6 @@ Listing schedule_details(const v1::ScheduleDescription& schedule) {
 
 }  // namespace
 
-Failure explain_schedule_failure(Failure failure) {
-  if (failure.reason != net::reason_of_code(net::grpc_code::kUnimplemented)) return failure;
-  const client::Error error = client::older_server_error();
-  return {kNegativeResult, error.message, "", error.reason};
-}
-
 std::string describe_run(const v1::ScheduleTime& time) {
   return time.note().empty() ? time.local() : fmt::format("{} ({})", time.local(), time.note());
 }
@@ -122,8 +115,7 @@ Outcome<Listing> query_schedules(Endpoints& cluster, const Query& query) {
   if (query.name) {
     v1::DescribeSchedule request;
     request.set_name(*query.name);
-    ASSIGN_OR_RETURN(const auto schedule,
-                     call_schedules(cluster, rpc::schedules::kDescribe, request, RetryPolicy::kIdempotent));
+    ASSIGN_OR_RETURN(const auto schedule, cluster.read(rpc::schedules::kDescribe, request));
     return schedule_details(schedule);
   }
   Section section{.name = "schedules"};
@@ -133,8 +125,7 @@ Outcome<Listing> query_schedules(Endpoints& cluster, const Query& query) {
   do {
     const int64_t room = query.limit == 0 ? kSchedulesPerPage : query.limit - std::ssize(section.rows);
     request.set_count(static_cast<uint32_t>(std::min(room, kSchedulesPerPage)));
-    ASSIGN_OR_RETURN(const auto page,
-                     call_schedules(cluster, rpc::schedules::kList, request, RetryPolicy::kIdempotent));
+    ASSIGN_OR_RETURN(const auto page, cluster.read(rpc::schedules::kList, request));
     for (const v1::ScheduleDescription& schedule : page.schedules()) section.rows.push_back(schedule_row(schedule));
     section.has_more = page.more();
     section.is_partial = page.partial();

@@ -104,15 +104,12 @@ std::map<pid_t, int> reap_children() {
   return exit_codes;
 }
 
-// Returns whether all servers are ready for every kind of request. Pools and queues work only after the new cluster has
-// raised its feature level.
+// Returns whether all servers are ready for every kind of request.
 bool is_ready(Endpoints& endpoints) {
   for (size_t i = 0; i < endpoints.size(); ++i) {
     const Answer answer = endpoints.call_at(i, rpc::cluster::kGetSettings.path, {}, 1s);
     if (client::is_access_refusal(answer.status)) continue;  // An earlier run has enabled access control.
-    v1::SettingsResponse settings;
-    if (!answer.status.ok() || !settings.ParseFromString(answer.message)) return false;
-    if (settings.feature_level() <= 1 && !settings.settings().hold_feature_level()) return false;
+    if (!answer.status.ok()) return false;
   }
   const std::optional<v1::StatusResponse> view = endpoints.view(1s);
   if (!view) return endpoints.view_access_failure().has_value();

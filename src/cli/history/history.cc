@@ -220,7 +220,6 @@ class HistoryReader {
       return "nothing matches; a dead task is recorded under the name of its own queue, without .dead";
     }
     if (page.partial()) return "nothing matches among the records that you may see";
-    if (!page.has_schedules_since_ms()) return "nothing matches, but the server does not say what it has left out";
     if (lacks_schedules(page)) return "nothing matches, but the records of a schedule may be missing";
     if ((arguments_.since && query_.since_ms() < page.reaches_back_ms()) ||
         (arguments_.until && query_.until_ms() < page.reaches_back_ms()))

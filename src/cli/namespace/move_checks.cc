@@ -6,11 +6,8 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include "base/feature_levels.h"
 #include "cli/namespace/survey.h"
 #include "conclave/v1/move.pb.h"
-#include "conclave/v1/pool.pb.h"
-#include "conclave/v1/schedule.pb.h"
 #include "text/short_duration.h"
 #include "text/sizes.h"
 
@@ -55,49 +52,6 @@ Outcome<> check_room(ImportConnection& destination, const Space& space, const st
       fmt::format("the namespace has {}, which does not fit into the destination's quota: {}",
                   describe_size(space.usage().stored_bytes()), describe_size_of(status.usage().memory_bytes(), quota)),
       "Raise it there with `conclave setting quota SIZE`.");
-}
-
-// From level 9 on, each run of a schedule leaves a progress that a cluster below that level cannot read.
-Outcome<> check_schedules_fit(ImportConnection& source, const ImportConnection& destination, const Space& space,
-                              uint64_t level_there) {
-  if (level_there >= kRunsFeatureLevel) return {};
-  ASSIGN_OR_RETURN(const auto settings, source.call(rpc::cluster::kGetSettings));
-  v1::ListSchedules request;
-  request.set_prefix(space.prefix().substr(0, space.prefix().size() - 1));
-  for (bool has_more = settings.feature_level() >= kRunsFeatureLevel; has_more;) {
-    ASSIGN_OR_RETURN(const auto page, source.call(rpc::schedules::kList, request));
-    for (const v1::ScheduleDescription& schedule : page.schedules()) {
-      if (!(schedule.name() + '/').starts_with(space.prefix())) continue;
-      return failed(
-          kNegativeResult,
-          fmt::format("{}: NOT_YET: the schedule {} needs feature level 9", destination.name(), schedule.name()),
-          "Upgrade all servers of the destination first.");
-    }
-    request.set_after(page.last());
-    has_more = page.more();
-  }
-  return {};
-}
-
-// The destination would refuse the weights and the pace only after the namespace has been closed.
-Outcome<> check_feature_level(ImportConnection& source, ImportConnection& destination, const Space& space) {
-  ASSIGN_OR_RETURN(const auto settings, destination.call(rpc::cluster::kGetSettings));
-  RETURN_IF_ERROR(check_schedules_fit(source, destination, space, settings.feature_level()));
-  v1::ListPools request;
-  for (bool has_more = settings.feature_level() < kBalanceFeatureLevel; has_more;) {
-    ASSIGN_OR_RETURN(const auto page, source.call(rpc::pools::kList, request));
-    for (const v1::PoolDescription& pool : page.pools()) {
-      request.set_after(pool.name());
-      if (!(pool.name() + '/').starts_with(space.prefix())) continue;
-      if (pool.weighted_items() == 0 && pool.moves_per_minute() == 0) continue;
-      return failed(kNegativeResult,
-                    fmt::format("{}: NOT_YET: the pool {} has weights or a pace, which need feature level 9",
-                                destination.name(), pool.name()),
-                    "Upgrade all servers of the destination first.");
-    }
-    has_more = page.more();
-  }
-  return {};
 }
 
 Outcome<bool> is_prefix_empty(ImportConnection& cluster, const std::string& prefix) {
@@ -167,7 +121,6 @@ Outcome<> check_holders(ImportConnection& source, const std::string& name, Durat
 Outcome<> prepare_destination(ImportConnection& source, ImportConnection& destination, const std::string& name) {
   ASSIGN_OR_RETURN(const std::optional<Space> space, find_namespace(source, name));
   if (!space) return failed(kNegativeResult, fmt::format("the source has no namespace {}", name));
-  RETURN_IF_ERROR(check_feature_level(source, destination, *space));
   RETURN_IF_ERROR(check_destination(destination, *space));
   v1::CreateNamespace request;
   request.set_name(name);

@@ -45,13 +45,6 @@ void print_result(const std::string& what, const v1::NamespaceDescription& space
   }
 }
 
-// An older server ignores a limit that it does not know.
-Outcome<> check_limit_of_schedules(const v1::NamespaceLimits& wanted, const v1::NamespaceDescription& space) {
-  if (wanted.schedules() == 0 || space.limits().schedules() != 0) return {};
-  return failed(kNegativeResult, "NOT_YET: the server is too old for --schedules, so that limit was not set",
-                "Upgrade all servers of the cluster.");
-}
-
 Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
   v1::CreateNamespace request;
   request.set_name(arguments.name);
@@ -65,7 +58,7 @@ Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
   // The namespace exists, so a failure here must not make the command fail.
   for (const std::string& warning : describe_other_access(cluster, space).value_or(std::vector<std::string>()))
     print_progress(escape_controls(warning));
-  return check_limit_of_schedules(arguments.limits, space);
+  return {};
 }
 
 Failure unfinished_move(const std::string& name, const MoveMarker& marker) {
@@ -88,7 +81,7 @@ Outcome<> set(const Arguments& arguments, Endpoints& cluster) {
   ASSIGN_OR_RETURN(const auto space,
                    cluster.ask(rpc::namespaces::kUpdate, request, RetryPolicy::kIdempotentWrite, cluster.timeout()));
   print_result("updated namespace " + space.name(), space);
-  return check_limit_of_schedules(arguments.limits, space);
+  return {};
 }
 
 Outcome<> get(const Arguments& arguments, Endpoints& cluster) {

@@ -129,12 +129,7 @@ Outcome<NamespaceSurvey> survey_namespaces(Endpoints& cluster, const std::string
 }
 
 Outcome<NamespaceSurvey> survey_namespaces_if_any(Endpoints& cluster) {
-  const Answer answer = cluster.call(rpc::namespaces::kList.path, {}, RetryPolicy::kIdempotent, cluster.timeout());
-  if (answer.status.code == net::grpc_code::kUnimplemented) return NamespaceSurvey();
-  if (!answer.status.ok()) return std::unexpected(cluster.failure_from_status(answer));
-  v1::NamespaceList list;
-  if (!list.ParseFromString(answer.message))
-    return std::unexpected(cluster.unparsable_response_failure(answer.endpoint));
+  ASSIGN_OR_RETURN(const auto list, cluster.read(rpc::namespaces::kList));
   if (list.namespaces().empty() || list.namespaces(0).name() == "default") return NamespaceSurvey();
   return with_load_of_all_servers(cluster, {}, list);
 }

@@ -21,7 +21,7 @@ struct NamespaceSurvey {
 // Also asks the servers that are not among the endpoints, because a team does its harm wherever it is connected. An
 // empty `name` selects all namespaces that the user may see.
 [[nodiscard]] Outcome<NamespaceSurvey> survey_namespaces(Endpoints& cluster, const std::string& name = {});
-// For commands that are not about namespaces. The result is empty if the cluster has none, or is too old for them.
+// For commands that are not about namespaces. The result is empty if the cluster has none.
 [[nodiscard]] Outcome<NamespaceSurvey> survey_namespaces_if_any(Endpoints& cluster);
 
 }  // namespace conclave::cli

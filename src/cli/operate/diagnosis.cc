@@ -45,7 +45,6 @@ class Doctor {
       if (const Outcome<> checked = check_namespaces(); !checked)
         add({diagnosis::not_checked("namespaces", checked.error().message, checked.error().hint)});
       check_locks_and_work();
-      diagnosis_.is_partial = may_hide_names(cluster_, diagnosis_.is_partial);
       if (diagnosis_.is_partial) diagnosis_.checked.emplace_back("only what your user may see");
     }
     const std::vector<v1::Finding> unsorted = std::exchange(diagnosis_.findings, {});
@@ -94,7 +93,7 @@ class Doctor {
   // Returns whether there is one cluster to go on with.
   bool check_clusters() {
     const Outcome<> chosen = cluster_.choose_cluster(cluster_.timeout());
-    // The ids also show a cluster that has no quorum now, or runs an older release.
+    // The ids also show a cluster that has no quorum now.
     if (chosen && endpoint_of_cluster_.size() <= 1) return true;
     add(kCritical, "clusters_differ",
         chosen ? fmt::format("{} and {} belong to different clusters, so two clients can hold the same lock",
@@ -151,7 +150,7 @@ class Doctor {
         const Answer answer = cluster_.call(call.path(), call.request, RetryPolicy::kIdempotent, cluster_.timeout());
         if (answer.status.ok()) {
           examination.on_answer(call.kind, answer.message);
-        } else if (answer.status.code != net::grpc_code::kNotFound && !lacks_schedules(call, answer)) {
+        } else if (answer.status.code != net::grpc_code::kNotFound) {
           const Failure failure = cluster_.failure_from_status(answer);
           examination.on_failure(call.kind, failure.message, failure.hint);
         }
@@ -167,11 +166,6 @@ class Doctor {
     const Outcome<diagnosis::Problems> zones = outdated_zone_problems(cluster_, diagnosis_.view);
     add(zones ? *zones
               : diagnosis::Problems{diagnosis::not_checked("time zones", zones.error().message, zones.error().hint)});
-  }
-  // A server that does not know the call is in a cluster that cannot have schedules.
-  static bool lacks_schedules(const diagnosis::Examination::Call& call, const Answer& answer) {
-    return call.kind == diagnosis::Examination::CallKind::kListSchedules &&
-           answer.status.code == net::grpc_code::kUnimplemented;
   }
   void add_part(std::string_view label, const diagnosis::Examination::Part& part) {
     add(part.problems);

@@ -23,7 +23,6 @@
 namespace conclave::cli {
 namespace {
 
-constexpr uint64_t kUpkeepLevel = 8;
 // A signal is noticed between two calls, so they are short.
 constexpr Duration kPermitCallWait = std::chrono::seconds(3);
 constexpr Duration kPermitCallPause = std::chrono::milliseconds(250);
@@ -61,7 +60,7 @@ std::string describe_obstacles(const v1::StatusResponse& view, const std::string
   return causes.empty() ? "the other voters have not all caught up" : fmt::format("{}", fmt::join(causes, ", "));
 }
 
-// Open links outlive a bad certificate. The leader checks only the member's own files, and an older one not even those.
+// Open links outlive a bad certificate. The leader checks only the member's own files.
 std::optional<std::string> describe_tls_obstacle(const v1::StatusResponse& view, const std::string& name, int64_t now) {
   for (const v1::ServerStatus& server : view.servers()) {
     const bool is_asker = server.name() == name;
@@ -154,7 +153,6 @@ class MayStopCommand {
   }
 
   Outcome<> cancel() {
-    RETURN_IF_ERROR(check_upkeep_level(endpoints_));
     v1::CancelPermitRequest request;
     request.set_id(id_);
     RETURN_IF_ERROR(
@@ -163,7 +161,6 @@ class MayStopCommand {
   }
 
   Outcome<v1::PermitStopResponse> ask(Duration wait) {
-    RETURN_IF_ERROR(check_upkeep_level(endpoints_));
     v1::PermitStopRequest request;
     request.set_id(id_);
     request.set_duration_ms(to_milliseconds(arguments_.duration));
@@ -234,15 +231,6 @@ class MayStopCommand {
 };
 
 }  // namespace
-
-Outcome<> check_upkeep_level(Endpoints& endpoints) {
-  const auto answer = endpoints.read(rpc::cluster::kGetSettings);
-  if (!answer) return std::unexpected(answer.error());
-  if (answer->feature_level() >= kUpkeepLevel) return {};
-  return std::unexpected(Failure{
-      kNegativeResult, fmt::format("{}: spares and permits need feature level {}", reason::kNotYet, kUpkeepLevel),
-      "Upgrade all servers and, if the level is held, run `conclave setting feature-level raise`.", reason::kNotYet});
-}
 
 void add_may_stop(const Command& member) {
   const auto arguments = std::make_shared<MayStopArguments>();

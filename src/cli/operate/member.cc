@@ -209,10 +209,6 @@ Outcome<> add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   const Duration timeout = arguments.common.timeout;
   RETURN_IF_ERROR(outcome_of(server::check_zone_name(arguments.zone), usage_failure));
   if (arguments.learner && arguments.replica) return failed(kUsage, "--learner and --replica cannot be combined");
-  if (arguments.spare) {
-    // An older server would add a plain replica.
-    RETURN_IF_ERROR(check_upkeep_level(endpoints));
-  }
   const bool votes = !arguments.learner && !arguments.replica && !arguments.spare;
   const v1::StatusResponse view = view_of(endpoints);
   uint64_t leaving = 0;
@@ -240,11 +236,6 @@ Outcome<> add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   if (!answer) {
     const std::string change = replaces ? fmt::format("replace member {} with", gone) : "add member";
     return std::unexpected(explain_refusal(fmt::format("{} {}", change, server_entry.name), answer.error()));
-  }
-  if (arguments.replica && !answer->is_replica()) {
-    return failed(kNegativeResult,
-                  fmt::format("the server is too old for replicas, and added {} as a learner", server_entry.name),
-                  "Remove it with `conclave member rm`, and upgrade the servers.");
   }
   if (votes) warn_of_zone_loss(view, leaving, arguments.zone);
   if (arguments.spare && arguments.zone.empty() && server::has_zones(view))
@@ -318,7 +309,6 @@ Outcome<> change_member(Endpoints& endpoints, const Arguments& arguments, rpc::M
 // Makes a replica a spare, or a spare a replica.
 Outcome<> set_spare(Endpoints& endpoints, const Arguments& arguments) {
   if (!arguments.spare && !arguments.replica) return failed(kUsage, "give --spare or --replica");
-  RETURN_IF_ERROR(check_upkeep_level(endpoints));
   ASSIGN_OR_RETURN(const auto members, list(endpoints, arguments.common.timeout));
   ASSIGN_OR_RETURN(const auto member, find(members, arguments.member));
   v1::SetSpareRequest request;

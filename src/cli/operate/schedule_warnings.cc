@@ -5,8 +5,6 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include "base/feature_levels.h"
-#include "conclave/v1/cluster.pb.h"
 #include "conclave/v1/schedule.pb.h"
 #include "text/plural.h"
 #include "text/quoting.h"
@@ -41,19 +39,14 @@ std::vector<std::string> describe_schedules_without_creator(Endpoints& cluster) 
     if (schedule.creator().empty()) (schedule.needs_creator() ? stopping : running).push_back(schedule.name());
   });
   std::vector<std::string> lines;
-  const auto warn = [&lines](std::string_view why, const std::vector<std::string>& names) {
-    lines.push_back(fmt::format("warning: these schedules stop {}: {}. Run `conclave schedule set --take-over NAME`",
-                                why, some_of(names)));
-  };
-  if (!stopping.empty()) warn("because their queues are in other namespaces", stopping);
-  if (running.empty()) return lines;
-  // Release 0.5 cannot be in a cluster of this level.
-  const auto settings = cluster.read(rpc::cluster::kGetSettings);
-  if (settings && settings->feature_level() >= kDeclarationsFeatureLevel) {
-    lines.push_back("these schedules go on, and belong to whoever next declares or edits them: " + some_of(running));
-  } else {
-    warn("whenever a server of release 0.5 or older leads", running);
+  if (!stopping.empty()) {
+    lines.push_back(
+        fmt::format("warning: these schedules stop because their queues are in other namespaces: {}. Run `conclave "
+                    "schedule set --take-over NAME`",
+                    some_of(stopping)));
   }
+  if (!running.empty())
+    lines.push_back("these schedules go on, and belong to whoever next declares or edits them: " + some_of(running));
   return lines;
 }
 

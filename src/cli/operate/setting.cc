@@ -8,7 +8,6 @@
 #include "cli/calls/endpoints.h"
 #include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
-#include "cli/operate/may_stop.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "conclave/v1/cluster.pb.h"
@@ -53,13 +52,10 @@ void print(const v1::SettingsResponse& answer, bool json) {
         {"replace-after", time.count() == 0 ? "none" : format_duration_flag(time),
          time.count() == 0 ? "no spare replaces a voter" : "a voter that is down this long is replaced by a spare"});
   }
-  // Older servers do not report a feature level.
-  if (answer.feature_level() != 0) {
-    table.add({"feature-level",
-               fmt::format("{}{}", answer.feature_level(), settings.hold_feature_level() ? ", held" : ""),
-               settings.hold_feature_level() ? "a rollback to the previous build is possible"
-                                             : "rises once every server supports the next level"});
-  }
+  table.add({"feature-level",
+             fmt::format("{}{}", answer.feature_level(), settings.hold_feature_level() ? ", held" : ""),
+             settings.hold_feature_level() ? "a rollback to the previous build is possible"
+                                           : "rises once every server supports the next level"});
   fmt::print("{}", table.text());
 }
 
@@ -144,7 +140,6 @@ void add_setting(const Command& top) {
     if (arguments->duration > Duration::zero() && arguments->duration < std::chrono::seconds(5))
       return failed(kUsage, "replace-after must be at least 5s, or none");
     ASSIGN_OR_RETURN(auto endpoints, open_endpoints(arguments->common));
-    RETURN_IF_ERROR(check_upkeep_level(endpoints));
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_replace_after_ms(to_milliseconds(arguments->duration));
     return call_and_print(*arguments, rpc::cluster::kChangeSettings, request, RetryPolicy::kIdempotentWrite);

@@ -1,4 +1,4 @@
-// Decides which server `conclave snapshot save` asks. It uses only calls that servers of version 0.2 have too.
+// Decides which server `conclave snapshot save` asks.
 #pragma once
 
 #include <cstddef>

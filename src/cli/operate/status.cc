@@ -204,8 +204,8 @@ std::string view_text(const v1::StatusResponse& view, int64_t now) {
   if (!view.is_leaders_view()) {
     const bool is_led =
         std::ranges::any_of(view.servers(), [](const auto& server) { return server.role() == "leader"; });
-    text += fmt::format("as {} sees it: {}\n", view.seen_by(),
-                        is_led ? "the leader did not answer, or runs an older build" : "no leader is known");
+    text +=
+        fmt::format("as {} sees it: {}\n", view.seen_by(), is_led ? "the leader did not answer" : "no leader is known");
   }
   for (const v1::Finding& finding : view.findings()) {
     text += fmt::format("{}: {}\n  {}\n", finding.severity(), finding.text(), finding.what_to_do());
@@ -213,7 +213,7 @@ std::string view_text(const v1::StatusResponse& view, int64_t now) {
   return text;
 }
 
-// This is the fallback for older servers that cannot report the whole cluster's status.
+// This is shown if no server reports the whole cluster's status, as when all are down or run etcd.
 std::string table_text(const Overview& overview) {
   Table table({"ENDPOINT", "NAME", "ID", "ROLE", ">TERM", ">INDEX", ">APPLIED", ">DB KIB", "VERSION"});
   for (const ServerStatus& server : overview.servers) {

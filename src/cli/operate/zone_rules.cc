@@ -61,7 +61,7 @@ class ZoneComparison {
       v1::DescribeSchedule request;
       request.set_name(schedule.name());
       request.set_next_runs(kComparedRuns);
-      const auto longer = call_schedules(cluster_, rpc::schedules::kDescribe, request, RetryPolicy::kIdempotent);
+      const auto longer = cluster_.read(rpc::schedules::kDescribe, request);
       if (longer && longer->settings().time_zone() == settings.time_zone()) schedule = *longer;
     }
     for (const v1::ScheduleTime& run : schedule.next()) {
@@ -105,8 +105,7 @@ Outcome<diagnosis::Problems> outdated_zone_problems(Endpoints& cluster, const v1
   ZoneComparison comparison(cluster, edition);
   v1::ListSchedules request;
   for (bool has_more = true; has_more;) {
-    ASSIGN_OR_RETURN(const auto page,
-                     call_schedules(cluster, rpc::schedules::kList, request, RetryPolicy::kIdempotent));
+    ASSIGN_OR_RETURN(const auto page, cluster.read(rpc::schedules::kList, request));
     for (const v1::ScheduleDescription& schedule : page.schedules()) comparison.add(schedule);
     request.set_after(page.last());
     has_more = page.more();

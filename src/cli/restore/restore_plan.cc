@@ -113,7 +113,6 @@ class RestorePlanner {
 
   Outcome<> find_closed_namespaces() {
     ASSIGN_OR_RETURN(const Answer answer, calls_.try_call(rpc::namespaces::kList));
-    if (!answer.status.ok()) return {};  // The servers are older than namespaces.
     ASSIGN_OR_RETURN(const auto list, calls_.parse<v1::NamespaceList>(answer));
     const std::string& prefix = plan_.choices.prefix;
     for (const v1::NamespaceDescription& each : list.namespaces()) {

@@ -354,13 +354,6 @@ Outcome<> QueueRestore::import_facts() {
   }));
   ASSIGN_OR_RETURN(const std::vector<Answer> answers, calls_.try_all(rpc::moves::kImport.path, requests));
   for (const Answer& answer : answers) {
-    if (is_refused_with(answer, reason::kNotYet)) {
-      print_progress(fmt::format(
-          "below feature level 7, the tasks of '{}' come back without their failures and uniqueness, and so do those "
-          "that have headers, which need level 12",
-          queue_.name));
-      return {};
-    }
     const bool has_changed =
         is_refused_with(answer, reason::kGuardFailed) || answer.status.reason == reason::kFactWithoutTask;
     if (!has_changed) RETURN_IF_ERROR(calls_.parse<v1::FactsImported>(answer));

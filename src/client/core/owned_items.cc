@@ -39,13 +39,10 @@ std::vector<PoolItem> OwnedItems::apply_new_values(const v1::Items& items) {
       if (found == owned_items_.end() || found->second.token != told.token()) continue;
       PoolItem& item = found->second;
       if (told.revision() <= item.revision) continue;
-      // If an older server has assigned the item, only its value shows whether a full list brings a change.
-      const bool is_new =
-          item.revision != 0 || list == &items.changed() || item.value != told.value() || item.is_large != told.large();
       item.value = told.value();
       item.is_large = told.large();
       item.revision = told.revision();
-      if (is_new) out.push_back(item);
+      out.push_back(item);
     }
   }
   return out;

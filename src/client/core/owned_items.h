@@ -16,9 +16,9 @@ struct PoolItem {
   std::string name;
   int64_t token = 0;
   std::string value;
-  bool is_large = false;  // The server omitted the value because of its size.
-  uint32_t attempts = 0;  // the number of earlier failed attempts of a task
-  int64_t revision = 0;   // the mod revision of the value; zero from servers that do not report changes
+  bool is_large = false;                         // The server omitted the value because of its size.
+  uint32_t attempts = 0;                         // the number of earlier failed attempts of a task
+  int64_t revision = 0;                          // the mod revision of the value
   std::map<std::string, std::string> headers{};  // of a task
 };
 

@@ -56,6 +56,16 @@ using namespace conclave::reason;  // NOLINT(google-build-using-namespace)
   return {ErrorKind::kRejected, reason::kClustersDiffer, status.message};
 }
 
+// Returns whether the server lacks the method. A proxy's error page says nothing about that.
+[[nodiscard]] inline bool is_unknown_call(const net::GrpcStatus& status) {
+  return status.reason == net::reason_of_code(net::grpc_code::kUnimplemented) && !status.is_error_page;
+}
+
+[[nodiscard]] inline Error unknown_call_error(std::string_view server) {
+  return {ErrorKind::kRejected, reason::kNotYet,
+          std::string(server) + ": NOT_YET: the server is too old for this call; upgrade all servers of the cluster"};
+}
+
 // Returns whether a long-running loop should stop retrying. The CORRUPT alarm is no reason to stop, because an operator
 // will clear it.
 [[nodiscard]] inline bool is_permanent(const Error& error) {

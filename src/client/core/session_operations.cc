@@ -22,8 +22,6 @@ using limits::kSequenceWindow;
 constexpr uint64_t kRetryDelaysMax = 10;
 // An operation with an attempt in doubt keeps its number for at least this many refusals.
 constexpr int kRefusalsInDoubt = 5;
-// NOT_YET is retried for this long, because a new cluster takes a moment to raise its feature level.
-constexpr Duration kFeatureLevelTimeout = milliseconds(3000);
 // How long a caller waits for the answer to a cancel before it is told that the outcome is unknown.
 constexpr Duration kCancelTimeout = milliseconds(2000);
 // A server ends the stream of all sessions if a message exceeds 2 MiB. The rest is for the session's own fields.
@@ -87,7 +85,6 @@ bool SessionOperations::is_taken(const std::string& name) const {
 OperationId SessionOperations::add(Instant now, Operation operation) {
   const OperationId id = ++last_operation_id_;
   Operation& added = operations_.emplace(id, std::move(operation)).first->second;
-  added.started_at = now;
   if (session_status_.has_ended()) {
     finish_operation(now, id, Outcome::kLost, reason::kSessionExpired, "the session has ended");
     return id;
@@ -432,14 +429,6 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
     operation.refusal_reason = reason;
     operation.refusal_message = error.message();
     retry_later(now, id);
-    flush(now);
-    return false;
-  }
-  if (reason == reason::kNotYet && !operation.claims && now < operation.started_at + kFeatureLevelTimeout &&
-      now + 2 * kSessionRetryDelay < operation.deadline) {
-    // The refusal is final for this sequence number, so retry with a new one.
-    operation.in_doubt = false;
-    rest(id, now + kSessionRetryDelay);
     flush(now);
     return false;
   }

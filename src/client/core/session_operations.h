@@ -81,7 +81,6 @@ class SessionOperations {
     std::vector<std::string> names;
     std::map<std::string, int64_t> granted;
     bool claims = false;  // true for an acquire, campaign or join
-    Instant started_at{};
     Instant deadline = kNever;
     Instant wait_until = kNever;  // the deadline of a claim once it waits for somebody else
     Instant retry_at = Instant::min();

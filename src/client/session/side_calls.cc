@@ -12,35 +12,16 @@ namespace {
 
 std::string unary_enqueue(v1::SessionIdentity identity, const v1::SessionRequest& request) {
   identity.set_sequence(request.sequence());
-  if (request.has_enqueue()) {
-    v1::EnqueueRequest one;
-    *one.mutable_identity() = std::move(identity);
-    *one.mutable_enqueue() = request.enqueue();
-    return one.SerializeAsString();
-  }
-  if (request.has_enqueue_with_headers()) {
-    v1::EnqueueWithHeadersRequest with_headers;
-    *with_headers.mutable_identity() = std::move(identity);
-    *with_headers.mutable_enqueue_with_headers() = request.enqueue_with_headers();
-    return with_headers.SerializeAsString();
-  }
   v1::EnqueueManyRequest many;
   *many.mutable_identity() = std::move(identity);
   *many.mutable_enqueue_many() = request.enqueue_many();
   return many.SerializeAsString();
 }
 
-// Returns an empty path for other requests.
-std::string_view enqueue_path_of(const v1::SessionRequest& request) {
-  if (request.has_enqueue()) return rpc::queues::kEnqueue.path;
-  if (request.has_enqueue_many()) return rpc::queues::kEnqueueMany.path;
-  return request.has_enqueue_with_headers() ? rpc::queues::kEnqueueWithHeaders.path : std::string_view();
-}
-
 }  // namespace
 
 bool SideCalls::is_large_enqueue(const v1::SessionRequest& request) {
-  return !enqueue_path_of(request).empty() && request.ByteSizeLong() > limits::kSmallBytesMax;
+  return request.has_enqueue_many() && request.ByteSizeLong() > limits::kSmallBytesMax;
 }
 
 void SideCalls::enqueue(const v1::SessionIdentity& identity, const v1::SessionRequest& request, Enqueued done) {
@@ -54,7 +35,7 @@ void SideCalls::enqueue(const v1::SessionIdentity& identity, const v1::SessionRe
                                                   .uploaded_by = loop_.now() + net::time_on_slow_link(bytes),
                                                   .bytes = message.size()};
   // Unlike call(), this can be cancelled.
-  upload.call = upload_channel_->open(enqueue_path_of(request),
+  upload.call = upload_channel_->open(rpc::queues::kEnqueueMany.path,
                                       {.on_message = [&upload](ByteView answer) { upload.answer = answer; },
                                        .on_finished =
                                            [this, &upload](const net::GrpcStatus& status) {

@@ -116,7 +116,7 @@ void WatchStream::open_stream_in(const std::optional<ClusterName>& cluster) {
 }
 
 // The channel's pings are not enough, because a proxy answers them itself. The silence does not count against the
-// server, which may be too old for heartbeats.
+// server, because a proxy may have held its heartbeats back.
 void WatchStream::leave_when_silent() {
   io_->loop().cancel(std::exchange(silence_timer_, 0));
   if (!is_streaming()) return;

@@ -229,7 +229,7 @@ class FakeCluster {
         : cluster(of), port(std::move(*net::Server::listen(cluster.loop_, *this, {}))) {}
     std::unique_ptr<net::CallHandler> open(net::ServerCall& call) override {
       if (call.path() == "/conclave.v1.Sessions/Session") return std::make_unique<Stream>(*this, call);
-      // Like an earlier release, it does not say which cluster it is.
+      // Like etcd, it does not say which cluster it is.
       if (call.path() == "/conclave.v1.Endpoint/Identify") return nullptr;
       return std::make_unique<Unary>(*this, call);
     }

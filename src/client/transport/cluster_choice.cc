@@ -22,7 +22,7 @@ struct ClusterChoice::Discovery {
   std::vector<std::unique_ptr<net::Channel>> channels;
   std::vector<v1::IdentifyResponse> answers;
   size_t unanswered = 0;
-  bool has_older_server = false;  // It does not know the call, and ignores the header.
+  bool has_unnamed_server = false;  // etcd, which the command line imports from, does not know the call.
   Instant ends_at = kNever;
   net::TimerId timer = 0;
 };
@@ -103,15 +103,15 @@ void ClusterChoice::start_discovery() {
 
 void ClusterChoice::on_answer(size_t endpoint, const net::GrpcStatus& status, ByteView message) {
   Discovery& discovery = *discovery_;
-  const bool is_older = status.code == net::grpc_code::kUnimplemented;
-  discovery.has_older_server = discovery.has_older_server || is_older;
+  const bool is_unnamed = status.code == net::grpc_code::kUnimplemented;
+  discovery.has_unnamed_server = discovery.has_unnamed_server || is_unnamed;
   if (status.ok() && !discovery.answers[endpoint].ParseFromString(std::string(message)))
     discovery.answers[endpoint].Clear();
 
   Instant ends_at = kNever;
   if (--discovery.unanswered == 0) {
     ends_at = loop_.now();
-  } else if (status.ok() || is_older) {
+  } else if (status.ok() || is_unnamed) {
     const bool has_majority = std::ranges::any_of(
         live_clusters(discovery.answers, pin_),
         [&](const LiveCluster& cluster) { return cluster.endpoints.size() > endpoints_.size() / 2; });
@@ -148,7 +148,7 @@ net::GrpcStatus ClusterChoice::choose(const Discovery& discovery) {
                                    describe(live[0]), describe(live[1])),
             .reason = reason::kClustersDiffer};
   }
-  is_made_ = is_made_ || discovery.has_older_server || !live.empty();
+  is_made_ = is_made_ || discovery.has_unnamed_server || !live.empty();
   if (live.empty()) return {};
   for (const size_t endpoint : live.front().endpoints) {
     had_quorum_[endpoint] = discovery.answers[endpoint].has_leader();

@@ -26,7 +26,7 @@ struct IdentifyingServer final : net::Service {
     const IdentifyingServer& server;
   };
   std::unique_ptr<net::CallHandler> open(net::ServerCall& call) override {
-    return is_older ? nullptr : std::make_unique<Call>(call, *this);
+    return is_etcd ? nullptr : std::make_unique<Call>(call, *this);
   }
   void on_http(const net::HttpRequest&, std::function<void(net::HttpResponse)>) override {}
 
@@ -40,7 +40,7 @@ struct IdentifyingServer final : net::Service {
 
   v1::IdentifyResponse answer;
   bool is_silent = false;
-  bool is_older = false;
+  bool is_etcd = false;
   std::unique_ptr<net::Server> port;
 };
 
@@ -139,8 +139,8 @@ TEST_F(ClusterChoiceTest, WithoutALiveEndpointsGoAheadAndTheChoiceStaysOpen) {
   EXPECT_EQ(choice->header(), "");
 }
 
-TEST_F(ClusterChoiceTest, OlderServersAreAskedOnce) {
-  for (IdentifyingServer& server : servers) server.is_older = true;
+TEST_F(ClusterChoiceTest, ServersOfEtcdAreAskedOnce) {
+  for (IdentifyingServer& server : servers) server.is_etcd = true;
   EXPECT_TRUE(make().ok());
   EXPECT_TRUE(choice->is_made());
   EXPECT_EQ(choice->header(), "");

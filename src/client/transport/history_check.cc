@@ -24,7 +24,7 @@ void HistoryCheck::identify(size_t endpoint, Duration timeout, Done done) {
       [this, chosen, is_allowed, done = std::move(done)](const net::GrpcStatus& status, ByteView message) mutable {
         if (status.code == net::grpc_code::kUnavailable || status.code == net::grpc_code::kDeadlineExceeded)
           return done(status, std::nullopt);
-        // An older server does not know the call, and a proxy may refuse it.
+        // etcd does not know the call, and a proxy may refuse it.
         v1::IdentifyResponse answer;
         if (!status.ok() || !answer.ParseFromString(std::string(message))) return done({}, chosen);
         const std::optional<ClusterName> name = ClusterName::parse(answer.cluster_id() + "-" + answer.generation());

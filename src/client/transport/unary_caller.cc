@@ -155,9 +155,12 @@ void UnaryCaller::call(std::string_view path, std::string request, RetryPolicy r
                        Done done, std::shared_ptr<ClusterPin> history) {
   start_call(
       path, std::move(request), retry_policy, timeout, true, preferred_endpoint_,
-      [this, done = std::move(done)](Answer answer) mutable {
+      [this, is_native = path.starts_with("/conclave."), done = std::move(done)](Answer answer) mutable {
         if (is_shut_down_) return done(std::unexpected(client_closed()));
         if (answer.status.ok()) return done(std::move(answer.message));
+        // Every release has etcd's calls, so only a proxy can fail to know those.
+        if (is_native && is_unknown_call(answer.status))
+          return done(std::unexpected(unknown_call_error(servers_.at(answer.endpoint).text())));
         Error error{ErrorKind::kNotApplied, reason_of_temporary_failure(answer.status),
                     fmt::format("{}: {}", servers_.at(answer.endpoint).text(), answer.status.message)};
         if (error.reason == reason::kNoServer && answer.status.code == net::grpc_code::kResourceExhausted) {
@@ -326,8 +329,6 @@ bool UnaryCaller::is_password_refusal(const net::GrpcStatus& status) const {
 bool UnaryCaller::tries_other_password(const net::GrpcStatus& status, const std::string& used) {
   if (!credentials_ || !is_password_refusal(status) || status.reason == reason::kRulesChanged) return false;
   if (password_file_) {
-    // A close is sent without a password while the client waits for the file, and servers up to 0.6 refuse that.
-    if (used.empty()) return true;
     if (!password_file_->waits_after_refusal(used, loop_.now())) return false;
     if (used == password_) set_password({});
     return true;
@@ -416,8 +417,8 @@ void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
   if (!pending_calls_.contains(call)) return;
   const Duration left = std::min(call->end - loop_.now(), call->attempt_timeout);
   if (left <= Duration::zero()) return finish(call, std::move(call->failure));
-  // A close needs only the session's secret, so it waits for no login or password unless an older server asks for one.
-  const bool needs_user = call->path != rpc::sessions::kClose.path || call->was_refused;
+  // A close needs only the session's secret, so it waits for no login or password.
+  const bool needs_user = call->path != rpc::sessions::kClose.path;
   if (!may_send() && needs_user) {
     call->failure.status = password_wait_status();
     loop_.call_at(loop_.now() + std::min(left, kPasswordFileInterval), [this, call] { attempt(call); });
@@ -490,10 +491,7 @@ void UnaryCaller::on_answer(const std::shared_ptr<Call>& call, const net::GrpcSt
     forget_token(call->token);
     return attempt(call);
   }
-  if (sends_password_ && tries_other_password(status, call->password)) {
-    call->was_refused = true;
-    return attempt(call);
-  }
+  if (sends_password_ && tries_other_password(status, call->password)) return attempt(call);
   if (status.ok() || is_final_error(status)) {
     preferred_endpoint_ = call->endpoint;
     if (status.ok()) on_success(call->endpoint);

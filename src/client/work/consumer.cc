@@ -275,25 +275,10 @@ class Consumer::State final : public WorkingSession {
     report_end(task, std::move(request), std::move(on_end));
   }
 
-  void retry_instead_of_postponing(const Task& task, std::chrono::milliseconds delay,
-                                   std::optional<OnceCallback<void>> on_end) {
-    report_end(task, make_failure_request(task, {.error = "it was postponed", .retry_after = delay}),
-               OnceCallback<void>([on_end = std::move(on_end)](const std::expected<void, Error>& end) mutable {
-                 const Error not_yet{ErrorKind::kRejected, reason::kNotYet,
-                                     "postponing needs feature level 10, so this counted as a failed attempt"};
-                 if (on_end) (*on_end)(std::unexpected(end ? not_yet : end.error()));
-               }));
-  }
-
   void report_end(const Task& task, v1::SessionRequest request, std::optional<OnceCallback<void>> on_end) {
-    std::optional<std::chrono::milliseconds> postponed_by;
-    if (request.has_postpone()) postponed_by.emplace(request.postpone().delay_ms());
     submit([request = std::move(request)](
                SessionCore& core, Instant now) mutable { return core.submit_queue_request(now, std::move(request)); },
-           [this, task, postponed_by, on_end = std::move(on_end)](const OperationEnded& ended) mutable {
-             // A server of release 0.4 takes the request for an invalid one. The session must not keep the task.
-             if (postponed_by && ended.outcome == Outcome::kRejected && ended.reason != reason::kNotOwner)
-               return retry_instead_of_postponing(task, *postponed_by, std::move(on_end));
+           [this, task, on_end = std::move(on_end)](const OperationEnded& ended) mutable {
              {
                const std::lock_guard lock(mutex_);
                items_by_queue_[task.queue].end_return(task.name, task.token);

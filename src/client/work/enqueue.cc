@@ -11,7 +11,6 @@
 #include "client/session/session_handle.h"
 #include "client/session/session_manager.h"
 #include "client/session_description.h"
-#include "client/work/newer_calls.h"
 #include "conclave/client.h"
 #include "conclave/v1/queue.pb.h"
 #include "env/posix/random.h"
@@ -59,19 +58,7 @@ void add_headers(const Headers& own, const Headers& supplied, v1::NewTask& task)
 v1::SessionRequest enqueue_request(const std::string& queue, const std::vector<NewTask>& tasks,
                                    const EnqueueOptions& options, const Headers& supplied_headers) {
   v1::SessionRequest request;
-  const bool has_options =
-      options.if_absent || options.unique_for.count() > 0 || !options.when.empty() || options.while_running != nullptr;
-  const bool has_headers = std::ranges::any_of(tasks, [](const NewTask& task) { return !task.headers.empty(); });
-  // Older servers know only the plain operation.
-  if (tasks.size() == 1 && !has_options && !has_headers && supplied_headers.empty()) {
-    v1::Enqueue& one = *request.mutable_enqueue();
-    one.set_queue(queue);
-    one.set_task(tasks.front().name);
-    one.set_payload(tasks.front().value);
-    one.set_delay_ms(wire_time(tasks.front().delay));
-    return request;
-  }
-  v1::EnqueueMany& many = has_headers ? *request.mutable_enqueue_with_headers() : *request.mutable_enqueue_many();
+  v1::EnqueueMany& many = *request.mutable_enqueue_many();
   many.set_queue(queue);
   many.set_if_absent(options.if_absent);
   many.set_unique_for_ms(wire_time(options.unique_for));
@@ -148,8 +135,6 @@ std::expected<std::vector<Enqueued>, Error> Client::enqueue(const std::string& q
         [promise = std::move(promise)](OperationEnded&& outcome) mutable { promise.set_value(std::move(outcome)); });
   });
   if (!ended) return std::unexpected(ended.error());
-  if (net::reason_of_text(ended->reason + ": " + ended->message) == reason::kUnknownOperation)
-    return std::unexpected(older_server_error());
   if (ended->outcome != Outcome::kDone) return std::unexpected(error_of(*ended));
   for (size_t i = 0; i < tasks.size(); ++i) {
     out.push_back({.name = std::move(tasks[i].name),

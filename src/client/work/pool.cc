@@ -14,7 +14,6 @@
 #include "client/group/group_watch.h"
 #include "client/session/session_view.h"
 #include "client/session/unary.h"
-#include "client/work/newer_calls.h"
 #include "client/work/worker_troubles.h"
 #include "conclave/client.h"
 #include "conclave/v1/methods.h"
@@ -210,7 +209,7 @@ std::expected<std::vector<PoolItemStanding>, Error> list_items(Io& io, v1::ListI
 }
 
 std::expected<void, Error> tune(Io& io, const v1::TunePool& request) {
-  const auto tuned = call_newer(io, rpc::pools::kTune, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto tuned = call_unary(io, rpc::pools::kTune, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!tuned) return std::unexpected(tuned.error());
   return {};
 }
@@ -268,7 +267,7 @@ std::expected<PoolDescription, Error> Client::update_pool(const std::string& poo
   request.set_name(pool);
   if (changes.delay) request.set_delay_ms(in_bounds(*changes.delay));
   if (changes.rejoin) request.set_rejoin_ms(in_bounds(*changes.rejoin));
-  const auto updated = call_newer(*io_, rpc::pools::kUpdate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto updated = call_unary(*io_, rpc::pools::kUpdate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!updated) return std::unexpected(updated.error());
   v1::PoolDescription described;
   described.set_name(pool);
@@ -320,10 +319,7 @@ std::expected<std::map<std::string, uint32_t>, Error> Client::item_weights(const
   const auto items = list_items(*io_, std::move(request));
   if (!items) return std::unexpected(items.error());
   std::map<std::string, uint32_t> weights;
-  // An older server lists all items.
-  for (const PoolItemStanding& item : *items) {
-    if (item.weight != 1) weights[item.name] = item.weight;
-  }
+  for (const PoolItemStanding& item : *items) weights[item.name] = item.weight;
   return weights;
 }
 
@@ -361,7 +357,7 @@ std::expected<int64_t, Error> Client::retry_items(const std::string& pool, const
   v1::RetryItems request;
   request.set_pool(pool);
   request.set_item(item);
-  const auto retried = call_newer(*io_, rpc::pools::kRetry, request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto retried = call_unary(*io_, rpc::pools::kRetry, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!retried) return std::unexpected(retried.error());
   return retried->items();
 }

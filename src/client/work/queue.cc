@@ -5,7 +5,6 @@
 
 #include "client/core/headers.h"
 #include "client/session/unary.h"
-#include "client/work/newer_calls.h"
 #include "client/work/worker_troubles.h"
 #include "conclave/client.h"
 #include "conclave/v1/methods.h"
@@ -46,14 +45,6 @@ QueueSettings settings_of(const v1::QueueSettings& settings) {
   if (settings.has_paused()) out.paused = settings.paused();
   if (settings.has_keep_result_ms()) out.keep_result = std::chrono::milliseconds(settings.keep_result_ms());
   return out;
-}
-
-// A server of release 0.6 ignores the setting, and stores the others.
-std::expected<void, Error> check_keeps_results(const v1::QueueSettings& wanted, const v1::QueueSettings& stored) {
-  if (wanted.keep_result_ms() == 0 || stored.has_keep_result_ms()) return {};
-  return std::unexpected(Error{ErrorKind::kRejected, reason::kNotYet,
-                               "NOT_YET: the server is too old to keep results, and has stored only the other "
-                               "settings; upgrade all servers of the cluster"});
 }
 
 TaskDescription description_of(const v1::TaskDescription& task) {
@@ -127,7 +118,6 @@ std::expected<Response, Error> run_pass(Io& io, rpc::Method<Request, Response> f
         call_unary(io, is_first ? first : more, request, UnaryCaller::RetryPolicy::kNonIdempotent, timeout);
     if (!part) {
       Error error = part.error();
-      if (error.reason == net::reason_of_code(net::grpc_code::kUnimplemented)) error = older_server_error();
       if constexpr (requires { request.count_only(); }) is_first = is_first || request.count_only();
       if (is_first) return std::unexpected(error);
       if (error.kind == ErrorKind::kNotApplied)
@@ -149,10 +139,8 @@ std::expected<bool, Error> Client::create_queue(const std::string& queue, const 
   v1::CreateQueue request;
   request.set_name(queue);
   if (auto filled = fill(*request.mutable_settings(), settings); !filled) return std::unexpected(filled.error());
-  const auto created = call_newer(*io_, rpc::queues::kCreate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto created = call_unary(*io_, rpc::queues::kCreate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!created) return std::unexpected(created.error());
-  if (auto kept = check_keeps_results(request.settings(), created->settings()); !kept)
-    return std::unexpected(kept.error());
   return !created->existed();
 }
 
@@ -160,10 +148,8 @@ std::expected<QueueSettings, Error> Client::update_queue(const std::string& queu
   v1::UpdateQueue request;
   request.set_name(queue);
   if (auto filled = fill(*request.mutable_settings(), changes); !filled) return std::unexpected(filled.error());
-  const auto updated = call_newer(*io_, rpc::queues::kUpdate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto updated = call_unary(*io_, rpc::queues::kUpdate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!updated) return std::unexpected(updated.error());
-  if (auto kept = check_keeps_results(request.settings(), updated->settings()); !kept)
-    return std::unexpected(kept.error());
   return settings_of(updated->settings());
 }
 
@@ -232,7 +218,7 @@ std::expected<TaskDescription, Error> Client::describe_task(const std::string& q
   v1::DescribeTask request;
   request.set_queue(queue);
   request.set_task(task);
-  const auto described = call_newer(*io_, rpc::queues::kTask, request, UnaryCaller::RetryPolicy::kIdempotent);
+  const auto described = call_unary(*io_, rpc::queues::kTask, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!described) return std::unexpected(described.error());
   return description_of(*described);
 }
@@ -241,7 +227,7 @@ std::expected<std::string, Error> Client::cancel_task(const std::string& queue, 
   v1::CancelTask request;
   request.set_queue(queue);
   request.set_task(task);
-  const auto cancelled = call_newer(*io_, rpc::queues::kCancel, request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto cancelled = call_unary(*io_, rpc::queues::kCancel, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!cancelled) return std::unexpected(cancelled.error());
   return v1::TaskState_Name(cancelled->state());
 }

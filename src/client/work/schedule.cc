@@ -1,7 +1,7 @@
 // Implements the calls about schedules.
 #include "conclave/schedule.h"
 
-#include "client/work/newer_calls.h"
+#include "client/session/unary.h"
 #include "conclave/client.h"
 #include "conclave/v1/methods.h"
 #include "conclave/v1/schedule.pb.h"
@@ -37,7 +37,7 @@ std::expected<void, Error> set_schedule_paused(Io& io, const std::string& name, 
   v1::UpdateSchedule request;
   request.set_name(name);
   request.mutable_settings()->set_paused(paused);
-  const auto changed = call_newer(io, rpc::schedules::kUpdate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto changed = call_unary(io, rpc::schedules::kUpdate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!changed) return std::unexpected(changed.error());
   return {};
 }
@@ -60,20 +60,15 @@ std::expected<bool, Error> Client::create_schedule(const std::string& name, cons
   settings.set_late_max_ms(static_cast<uint64_t>(options.late_max.count()));
   settings.set_start_within_ms(static_cast<uint64_t>(options.start_within.count()));
   settings.set_allow_overlap(options.allow_overlap);
-  const auto created = call_newer(*io_, rpc::schedules::kCreate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
+  const auto created = call_unary(*io_, rpc::schedules::kCreate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!created) return std::unexpected(created.error());
-  if (settings.start_within_ms() != 0 && !created->schedule().settings().has_start_within_ms()) {
-    return std::unexpected(
-        Error{ErrorKind::kRejected, reason::kNotYet,
-              "NOT_YET: the server is too old for start_within, and has stored the schedule without it"});
-  }
   return !created->existed();
 }
 
 std::expected<ScheduleDescription, Error> Client::describe_schedule(const std::string& name) {
   v1::DescribeSchedule request;
   request.set_name(name);
-  const auto schedule = call_newer(*io_, rpc::schedules::kDescribe, request, UnaryCaller::RetryPolicy::kIdempotent);
+  const auto schedule = call_unary(*io_, rpc::schedules::kDescribe, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!schedule) return std::unexpected(schedule.error());
   return schedule_from(*schedule);
 }
@@ -83,7 +78,7 @@ std::expected<std::vector<ScheduleDescription>, Error> Client::list_schedules(co
   request.set_prefix(prefix);
   std::vector<ScheduleDescription> all;
   while (true) {
-    const auto page = call_newer(*io_, rpc::schedules::kList, request, UnaryCaller::RetryPolicy::kIdempotent);
+    const auto page = call_unary(*io_, rpc::schedules::kList, request, UnaryCaller::RetryPolicy::kIdempotent);
     if (!page) return std::unexpected(page.error());
     for (const v1::ScheduleDescription& schedule : page->schedules()) all.push_back(schedule_from(schedule));
     if (!page->more()) return all;
@@ -102,7 +97,7 @@ std::expected<void, Error> Client::resume_schedule(const std::string& name) {
 std::expected<std::string, Error> Client::run_schedule(const std::string& name) {
   v1::RunSchedule request;
   request.set_name(name);
-  const auto run = call_newer(*io_, rpc::schedules::kRun, request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto run = call_unary(*io_, rpc::schedules::kRun, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!run) return std::unexpected(run.error());
   return run->task();
 }
@@ -110,7 +105,7 @@ std::expected<std::string, Error> Client::run_schedule(const std::string& name) 
 std::expected<void, Error> Client::delete_schedule(const std::string& name) {
   v1::DeleteSchedule request;
   request.set_name(name);
-  const auto deleted = call_newer(*io_, rpc::schedules::kDelete, request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto deleted = call_unary(*io_, rpc::schedules::kDelete, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!deleted) return std::unexpected(deleted.error());
   return {};
 }

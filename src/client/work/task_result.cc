@@ -8,8 +8,8 @@
 #include <fmt/format.h>
 
 #include "client/session/session_view.h"
+#include "client/session/unary.h"
 #include "client/transport/promise.h"
-#include "client/work/newer_calls.h"
 #include "conclave/client.h"
 #include "conclave/v1/queue.pb.h"
 
@@ -59,8 +59,6 @@ std::expected<std::string, Error> Client::task_result(const std::string& queue, 
           Error{ErrorKind::kNotApplied, reason::kTaskNotFinished, fmt::format("the task {} has not finished", task)});
     }
     const Error& error = answer.error();
-    if (error.reason == net::reason_of_code(net::grpc_code::kUnimplemented))
-      return std::unexpected(older_server_error());
     if (is_time_up || error.kind == ErrorKind::kRejected || error.reason == client_closed().reason)
       return std::unexpected(error);
     std::this_thread::sleep_for(kResultRetryDelay);

@@ -105,7 +105,7 @@ class Worker::State final : public WorkingSession {
   void on_left() {
     std::unique_lock lock(mutex_);
     has_left_ = is_drained_ = true;
-    // The cluster recalls the items too, but older servers only some of them at a time.
+    // The cluster recalls the items too, but only if the request has reached it.
     const std::vector<OwnedItems::Change> changes = items_.recall_all();
     changed_.notify_all();
     lock.unlock();

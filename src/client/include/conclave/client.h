@@ -51,7 +51,7 @@ struct ClientOptions {
   // then refused waits for it to change.
   std::string password_file{};
   // Supplies headers for each enqueue, on the calling thread. A task's own headers take precedence. The supplied ones
-  // are dropped if they are invalid or do not fit, and below feature level 12.
+  // are dropped if they are invalid or do not fit.
   std::function<Headers()> task_headers{};
 
   // Returns what the command line would take from CONCLAVE_ENDPOINTS, _CACERT, _CERT, _KEY, _USER, _PASSWORD and
@@ -133,7 +133,7 @@ class [[nodiscard]] Client {
   // Returns the pool's name and all its settings after the change.
   [[nodiscard]] std::expected<PoolDescription, Error> update_pool(const std::string& pool, const PoolChanges& changes);
   // Gives the items these weights, from 1 to 1,000,000, all or none. Other items keep theirs. A worker's load is the
-  // sum of the weights of its items. Fails with kRejected (NO_ITEM, TOO_MANY_WEIGHTS, NOT_YET).
+  // sum of the weights of its items. Fails with kRejected (NO_ITEM, TOO_MANY_WEIGHTS).
   [[nodiscard]] std::expected<void, Error> set_item_weights(const std::string& pool,
                                                             const std::map<std::string, uint32_t>& weights);
   // Returns the weights that are not 1.
@@ -168,13 +168,13 @@ class [[nodiscard]] Client {
                                                     const std::string& value,
                                                     std::chrono::milliseconds delay = std::chrono::milliseconds(0));
   // Enqueues up to 128 tasks at one revision, or none of them, and tells for each what happened. Fails with kRejected
-  // (GUARD_FAILED, IS_A_POOL, NAME_TAKEN, QUEUE_FULL, NOT_YET).
+  // (GUARD_FAILED, IS_A_POOL, NAME_TAKEN, QUEUE_FULL).
   [[nodiscard]] std::expected<std::vector<Enqueued>, Error> enqueue(const std::string& queue,
                                                                     std::vector<NewTask> tasks,
                                                                     const EnqueueOptions& options = {});
   // Returns the task's result, and waits up to `wait` for it, through failovers. Fails with kNotApplied
-  // (TASK_NOT_FINISHED), or with kRejected (TASK_DEAD, NO_TASK, RESULT_TOO_LARGE, RESULT_DROPPED, RESULTS_NOT_KEPT,
-  // NOT_YET). describe_task() has the stack trace of a dead task.
+  // (TASK_NOT_FINISHED), or with kRejected (TASK_DEAD, NO_TASK, RESULT_TOO_LARGE, RESULT_DROPPED, RESULTS_NOT_KEPT).
+  // describe_task() has the stack trace of a dead task.
   [[nodiscard]] std::expected<std::string, Error> task_result(const std::string& queue, const std::string& task,
                                                               std::chrono::milliseconds wait = {});
   // Returns false if the queue already exists. Fails with kRejected (QUEUE_DIFFERS) if it has other settings.
@@ -206,7 +206,7 @@ class [[nodiscard]] Client {
 
   // ---- Schedules ----
   // Has the cluster put a task into the queue each time that the expression is due, whether or not this process runs.
-  // Returns false if the schedule already exists. Fails with kRejected (SCHEDULE_DIFFERS, INVALID_REQUEST, NOT_YET).
+  // Returns false if the schedule already exists. Fails with kRejected (SCHEDULE_DIFFERS, INVALID_REQUEST).
   [[nodiscard]] std::expected<bool, Error> create_schedule(const std::string& name, const std::string& expression,
                                                            const std::string& queue,
                                                            const ScheduleOptions& options = {});

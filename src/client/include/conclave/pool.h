@@ -27,7 +27,7 @@ struct WorkItem {
   int64_t token = 0;  // the fencing token, which grows with each owner
   std::string value{};
   bool is_large = false;  // The value exceeds 4 KiB and must be read separately.
-  int64_t revision = 0;   // the mod revision of the value; zero from servers that do not report changes
+  int64_t revision = 0;   // the mod revision of the value
 };
 
 // Returns the key that exists while the item has an owner. Its create revision is the token, so a transaction can use
@@ -155,9 +155,9 @@ struct PoolWorker {
   uint32_t capacity = 0;
   uint32_t weight = 1;
   bool is_drained = false;
-  bool has_left = false;  // The worker has stopped serving but still owns items.
+  bool has_left = false;          // The worker has stopped serving but still owns items.
   bool lacks_permission = false;  // Its user may not serve the pool, so it gets nothing new.
-  int64_t load = 0;               // the sum of the weights of its items; zero from servers without weights
+  int64_t load = 0;               // the sum of the weights of its items
 };
 // A worker that fails its items or tasks, or does not give items back.
 struct WorkerTrouble {

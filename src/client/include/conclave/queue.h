@@ -109,8 +109,7 @@ class [[nodiscard]] Consumer {
                                                   std::optional<std::chrono::milliseconds> retry_after = {});
   // Like failed(), with all choices.
   [[nodiscard]] std::expected<void, Error> fail(const Task& task, const TaskFailure& failure);
-  // Runs the task again after `delay`, which costs no attempt and is no failure of this worker. Before feature level 10
-  // it fails with NOT_YET, and the task is retried as after failed() with that delay.
+  // Runs the task again after `delay`, which costs no attempt and is no failure of this worker.
   [[nodiscard]] std::expected<void, Error> postpone(const Task& task, std::chrono::milliseconds delay);
   // Returns the task to its queue without counting an attempt.
   [[nodiscard]] std::expected<void, Error> give_back(const Task& task);
@@ -141,7 +140,7 @@ struct NewTask {
   std::string value{};
   std::chrono::milliseconds delay{0};
   std::string prefix{};  // such as "acme:", for a queue with a limit per key
-  Headers headers{};     // They need feature level 12.
+  Headers headers{};
 };
 struct EnqueueOptions {
   // Skips each task whose name is in the queue, or is still remembered as done.
@@ -239,7 +238,6 @@ struct PassOptions {
   std::chrono::milliseconds timeout{0};  // for the whole pass; zero means no limit
   // Runs on the calling thread between two requests, with the number of tasks so far.
   std::function<void(int64_t tasks)> on_progress{};
-  // Servers up to release 0.6 refuse the following with NOT_YET.
   // A purge deletes only the tasks whose last error contains this text, and a retry takes only such dead tasks.
   std::string error_contains{};
   // If false, a purge also forgets the names and the results of the tasks that are done, so that they can run again.
