@@ -31,7 +31,7 @@ conclave_library(conclave_commands
     coordinate/queue_work.cc import/import.cc kv/kv_txn.cc namespace/namespace.cc operate/member.cc
     coordinate/group.cc coordinate/group_join.cc coordinate/pool.cc dev/dev.cc dev/dev_faults.cc import/import_comparison.cc
     import/import_writer.cc kv/kv_usage.cc namespace/move.cc operate/debug.cc
-    coordinate/operator_commands.cc kv/kv.cc namespace/old_move.cc namespace/other_access.cc
+    coordinate/operator_commands.cc kv/kv.cc namespace/other_access.cc
     namespace/report.cc namespace/survey.cc operate/access.cc operate/cert.cc operate/snapshot.cc
     operate/archive.cc operate/diagnosis.cc operate/doctor.cc operate/etcd_flags.cc operate/init.cc operate/recover.cc
     operate/setting.cc operate/top.cc output/screen.cc

@@ -16,6 +16,15 @@ class Namespaces(shell.Shell):
     def findings(self):
         return {each["name"]: each["text"] for each in self.json("doctor", code=None)["findings"]}
 
+    def test_the_marker_of_an_old_move_must_be_deleted_by_hand(self):
+        self.start_cluster()
+        self.create("pay", "--closed")
+        self.conclave("kv", "put", "/conclave-move/pay", "arriving ee 0 ")
+        for command in ("set", "pay", "--open"), ("delete", "pay"):
+            self.assertIn("`conclave kv del /conclave-move/pay`", self.refusal("namespace", *command, code=FALSE))
+        self.conclave("kv", "del", "/conclave-move/pay")
+        self.conclave("namespace", "set", "pay", "--open")
+
     def test_limits_are_typed_as_people_do(self):
         self.start_cluster()
         self.assertIn("quota 256 MiB, write-rate 2 MiB/s", self.create("pay", "--quota", "256MiB", "--write-rate", "2MiB/s"))

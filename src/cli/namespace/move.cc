@@ -14,7 +14,6 @@
 #include "cli/framework/commands.h"
 #include "cli/framework/confirmation.h"
 #include "cli/namespace/move_checks.h"
-#include "cli/namespace/old_move.h"
 #include "mover/mover.h"
 
 namespace conclave::cli {
@@ -22,7 +21,6 @@ namespace {
 
 using namespace std::chrono_literals;
 using Job = mover::MoverOptions::Job;
-using MarkerState = MoveMarker::State;
 
 constexpr Duration kOutageTimeout = 1min;
 constexpr ImportConnection::Side kDestinationSide{
@@ -63,14 +61,10 @@ class Move {
       : arguments_(arguments), name_(arguments.name), source_(source), destination_(destination) {}
 
   Outcome<> run();
-  Outcome<> abort();
-  Outcome<> give_up();
+  Outcome<> drive(Job job);
 
  private:
   Outcome<v1::MoveStatus> read_status(ImportConnection& cluster);
-  Outcome<> finish_old_move(const MoveMarker& marker);
-  Outcome<> discard_old_copy_if_any();
-  Outcome<> drive(Job job);
   Outcome<mover::Next> make_call(mover::Mover& mover, const mover::Call& call);
 
   const Arguments& arguments_;
@@ -83,27 +77,13 @@ class Move {
 Outcome<v1::MoveStatus> Move::read_status(ImportConnection& cluster) {
   v1::DescribeMove request;
   request.set_name(name_);
-  ASSIGN_OR_RETURN(
-      const std::vector<Answer> answers,
-      cluster.call_all(rpc::moves::kDescribe.path, {request.SerializeAsString()}, net::grpc_code::kUnimplemented));
-  if (v1::MoveStatus status; answers.front().status.ok() && status.ParseFromString(answers.front().message))
-    return status;
-  return failed(
-      kNegativeResult,
-      fmt::format("{}: NOT_YET: moves need feature level 8, and this server is too old for it", cluster.name()),
-      "Upgrade all servers of both clusters first.");
+  return cluster.call(rpc::moves::kDescribe, request);
 }
 
 Outcome<> Move::run() {
   ASSIGN_OR_RETURN(has_destination_users_, connect_as_root(*destination_));
-  ASSIGN_OR_RETURN(const MoveMarker marker, read_move_marker(source_.endpoints(), name_));
   ASSIGN_OR_RETURN(const auto space, find_namespace(source_, name_));
   if (!space) return failed(kNegativeResult, fmt::format("the source has no namespace {}", name_));
-  if (marker.state == MarkerState::kMoved && space->closed()) return finish_old_move(marker);
-  if (marker.state != MarkerState::kNone && marker.state != MarkerState::kMoved) {
-    return failed(kNegativeResult, fmt::format("the namespace {} {}, begun by version 0.2", name_, marker.describe()),
-                  "Undo that first: run this at its source with --abort.");
-  }
   ASSIGN_OR_RETURN(const v1::MoveStatus here, read_status(source_));
   ASSIGN_OR_RETURN(const v1::MoveStatus there, read_status(*destination_));
   if (mover::is_same_history(here.cluster(), there.cluster())) {
@@ -116,61 +96,6 @@ Outcome<> Move::run() {
     if (*has_destination_users_) RETURN_IF_ERROR(check_users(source_, *destination_, name_));
   }
   return drive(Job::kMove);
-}
-
-Outcome<> Move::finish_old_move(const MoveMarker& marker) {
-  ASSIGN_OR_RETURN(const MoveMarker arrival, read_move_marker(destination_->endpoints(), name_));
-  if (marker.other_cluster != destination_->cluster_id() || arrival.state != MarkerState::kArriving ||
-      arrival.other_cluster != source_.cluster_id()) {
-    return failed(kNegativeResult,
-                  fmt::format("version 0.2 has recorded that the namespace {} {}", name_, marker.describe()),
-                  "Nothing was changed. If that cluster is gone for good, --give-up ends the move.");
-  }
-  RETURN_IF_ERROR(open_old_copy(source_, *destination_, name_, arrival));
-  fmt::print(
-      "moved namespace {} to cluster {:x}; it remains here, closed, and keeps its keys because version 0.2 began "
-      "the move\n",
-      name_, marker.other_cluster);
-  return {};
-}
-
-Outcome<> Move::abort() {
-  ASSIGN_OR_RETURN(const MoveMarker marker, read_move_marker(source_.endpoints(), name_));
-  if (marker.state == MarkerState::kLeaving || marker.state == MarkerState::kAborted) {
-    RETURN_IF_ERROR(abort_old_move(source_, name_, marker));
-    fmt::print("the namespace {} is open at the source again\n", name_);
-  } else if (marker.state != MarkerState::kNone) {
-    return failed(kNegativeResult, fmt::format("the namespace {} {}", name_, marker.describe()),
-                  "Run the move again at its source without --abort, in case it is unfinished.");
-  } else {
-    RETURN_IF_ERROR(read_status(source_));
-    RETURN_IF_ERROR(drive(destination_ == nullptr ? Job::kAbort : Job::kAbortAndDiscard));
-  }
-  std::fflush(stdout);
-  return destination_ == nullptr ? Outcome<>() : discard_old_copy_if_any();
-}
-
-Outcome<> Move::discard_old_copy_if_any() {
-  RETURN_IF_ERROR(connect_as_root(*destination_));
-  ASSIGN_OR_RETURN(const MoveMarker arrival, read_move_marker(destination_->endpoints(), name_));
-  if (arrival.state != MarkerState::kArriving || arrival.other_cluster != source_.cluster_id()) return {};
-  // Version 0.2 writes the source's marker first, so none there means that this copy will never be committed.
-  ASSIGN_OR_RETURN(const MoveMarker marker, read_move_marker(source_.endpoints(), name_));
-  if (marker.state != MarkerState::kNone) return {};
-  RETURN_IF_ERROR(discard_old_copy(*destination_, name_, arrival));
-  fmt::print("deleted the copy; the namespace {} stays at the destination, closed and empty\n", name_);
-  return {};
-}
-
-Outcome<> Move::give_up() {
-  ASSIGN_OR_RETURN(const MoveMarker marker, read_move_marker(source_.endpoints(), name_));
-  if (marker.state != MarkerState::kMoved && marker.state != MarkerState::kArriving) {
-    RETURN_IF_ERROR(read_status(source_));
-    return drive(Job::kGiveUpOtherSide);
-  }
-  RETURN_IF_ERROR(delete_move_marker(source_.endpoints(), name_, marker));
-  fmt::print("the move has ended: `conclave namespace set {} --open` opens what the namespace has here\n", name_);
-  return {};
 }
 
 Outcome<mover::Next> Move::make_call(mover::Mover& mover, const mover::Call& call) {
@@ -254,8 +179,9 @@ Outcome<> run(const Arguments& arguments) {
   if (!to->empty()) destination.emplace(kDestinationSide, std::move(*to), nullptr, timeout, console);
   Move move(arguments, source, destination ? &*destination : nullptr);
   RETURN_IF_ERROR(connect_as_root(source));
-  if (arguments.gives_up) return move.give_up();
-  return arguments.aborts ? move.abort() : move.run();
+  if (arguments.gives_up) return move.drive(Job::kGiveUpOtherSide);
+  if (arguments.aborts) return move.drive(destination ? Job::kAbortAndDiscard : Job::kAbort);
+  return move.run();
 }
 
 }  // namespace

@@ -4,11 +4,15 @@
 
 #include <optional>
 #include <string>
+#include <string_view>
 
 #include "cli/import/import_connection.h"
 #include "conclave/v1/namespaces.pb.h"
 
 namespace conclave::cli {
+
+// The command line of version 0.2 kept the state of a namespace's move in a key below this prefix, the marker.
+inline constexpr std::string_view kMoveMarkerPrefix = "/conclave-move/";
 
 [[nodiscard]] Outcome<std::optional<v1::NamespaceDescription>> find_namespace(ImportConnection& cluster,
                                                                               const std::string& name);

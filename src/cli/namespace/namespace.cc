@@ -9,7 +9,7 @@
 #include "base/bytes.h"
 #include "cli/framework/commands.h"
 #include "cli/framework/confirmation.h"
-#include "cli/namespace/old_move.h"
+#include "cli/namespace/move_checks.h"
 #include "cli/namespace/other_access.h"
 #include "cli/namespace/report.h"
 #include "cli/namespace/survey.h"
@@ -61,19 +61,21 @@ Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
   return {};
 }
 
-Failure unfinished_move(const std::string& name, const MoveMarker& marker) {
-  return {kNegativeResult, fmt::format("the namespace {} {}", name, marker.describe()),
-          "Run `conclave namespace move` again to finish that, or add --abort to undo it."};
+// The other cluster of such a move may serve the same namespace, which only an operator can know.
+Outcome<> check_has_no_marker(Endpoints& cluster, const std::string& name) {
+  etcdserverpb::RangeRequest request;
+  request.set_key(std::string(kMoveMarkerPrefix) + name);
+  ASSIGN_OR_RETURN(const auto found, cluster.read(rpc::etcd::kv::kRange, request));
+  if (found.kvs().empty()) return {};
+  return failed(kNegativeResult, fmt::format("the namespace {} has a move of version 0.2", name),
+                fmt::format("Make sure that no client can use it on both clusters. Then run `conclave kv del {}`.",
+                            quote_final_argument(request.key())));
 }
 
 Outcome<> set(const Arguments& arguments, Endpoints& cluster) {
   if (arguments.limits.ByteSizeLong() == 0 && !arguments.closes && !arguments.opens)
     return failed(kUsage, "nothing to change: give a limit such as --quota, or --close or --open");
-  if (arguments.opens) {
-    ASSIGN_OR_RETURN(const MoveMarker marker, read_move_marker(cluster, arguments.name));
-    if (marker.state != MoveMarker::State::kNone && marker.state != MoveMarker::State::kMoved)
-      return std::unexpected(unfinished_move(arguments.name, marker));
-  }
+  if (arguments.opens) RETURN_IF_ERROR(check_has_no_marker(cluster, arguments.name));
   v1::UpdateNamespace request;
   request.set_name(arguments.name);
   *request.mutable_limits() = arguments.limits;
@@ -93,21 +95,17 @@ Outcome<> get(const Arguments& arguments, Endpoints& cluster) {
 }
 
 Outcome<> erase(const Arguments& arguments, Endpoints& cluster) {
-  ASSIGN_OR_RETURN(const MoveMarker marker, read_move_marker(cluster, arguments.name));
-  const bool has_old_marker = marker.state == MoveMarker::State::kMoved;
-  if (marker.state != MoveMarker::State::kNone && !has_old_marker)
-    return std::unexpected(unfinished_move(arguments.name, marker));
+  RETURN_IF_ERROR(check_has_no_marker(cluster, arguments.name));
   v1::ListNamespaces which;
   which.set_name(arguments.name);
   ASSIGN_OR_RETURN(const auto found, cluster.read(rpc::namespaces::kList, which));
   const bool has_moved = !found.namespaces().empty() && found.namespaces(0).move_state() == "MOVED";
-  if ((has_moved || has_old_marker) && !arguments.skips_confirmation) {
+  if (has_moved && !arguments.skips_confirmation) {
     RETURN_IF_ERROR(ask_for_confirmation(fmt::format(
         "The namespace {} has moved to the cluster {:x}. Clients that still connect here will no longer be refused. "
         "Delete it?",
-        arguments.name, has_moved ? found.namespaces(0).move_cluster() : marker.other_cluster)));
+        arguments.name, found.namespaces(0).move_cluster())));
   }
-  if (has_old_marker) RETURN_IF_ERROR(delete_move_marker(cluster, arguments.name, marker));
   v1::DeleteNamespace request;
   request.set_name(arguments.name);
   RETURN_IF_ERROR(cluster.write(rpc::namespaces::kDelete, request));

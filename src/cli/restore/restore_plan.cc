@@ -7,7 +7,7 @@
 #include <google/protobuf/util/json_util.h>
 
 #include "base/key_layout.h"
-#include "cli/namespace/old_move.h"
+#include "cli/namespace/move_checks.h"
 #include "conclave/v1/namespaces.pb.h"
 #include "server/recovery/empty_cluster.h"
 
