@@ -62,10 +62,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view typed(reinterpret_cast<const char*>(data), size);
   check_duration(typed);
   check_size(typed, {});
-  check_size(typed, {.older_forms = OlderSizeForms::kOfNamespaces});
-  check_size(typed, {.max = UINT64_MAX, .older_forms = OlderSizeForms::kOfQuota});
-  check_size(typed,
-             {.unit = 1 << 20, .min = 1 << 20, .max = uint64_t{1} << 40, .older_forms = OlderSizeForms::kOfIntegers});
+  check_size(typed, {.max = UINT64_MAX});
+  check_size(typed, {.unit = 1 << 20, .min = 1 << 20, .max = uint64_t{1} << 40});
   check_rate(typed, RateOf::kBytes);
   check_rate(typed, RateOf::kEvents);
   return 0;

@@ -53,7 +53,7 @@ void NamespaceLimit::set(v1::NamespaceLimits& limits, uint64_t value) const {
 
 Result<uint64_t> NamespaceLimit::parse(std::string_view typed) const {
   if (means_no_limit(typed)) return 0;
-  if (unit == kBytes) return parse_size(typed, {.older_forms = OlderSizeForms::kOfNamespaces});
+  if (unit == kBytes) return parse_size(typed);
   if (unit == kBytesPerSecond) {
     ASSIGN_OR_RETURN(const double rate, parse_rate(typed, RateOf::kBytes));
     return static_cast<uint64_t>(rate);

@@ -35,6 +35,13 @@ std::string_view take_decimal(std::string_view& rest) {
   return number == "." || std::ranges::count(number, '.') > 1 ? std::string_view() : number;
 }
 
+Status check_no_leading_zero(std::string_view typed) {
+  std::string_view number = without_outer_blanks(typed);
+  if (number.starts_with('+') || number.starts_with('-')) number.remove_prefix(1);
+  if (!number.starts_with('0') || number.find_first_of("0123456789xX", 1) != 1) return {};
+  return refuse_quantity(typed, "is ambiguous: write a decimal number without a leading zero");
+}
+
 Result<uint64_t> parse_count(std::string_view typed) {
   ASSIGN_OR_RETURN(const std::string text, normalise_quantity(typed));
   uint64_t count = 0;

@@ -18,6 +18,8 @@ namespace conclave {
 [[nodiscard]] Result<std::string> normalise_quantity(std::string_view typed);
 // Removes the digits and points at the start of `rest`, and returns them. The result is empty unless they are a number.
 [[nodiscard]] std::string_view take_decimal(std::string_view& rest);
+// Refuses 010 and 0x10, which other programs read as octal and hexadecimal.
+[[nodiscard]] Status check_no_leading_zero(std::string_view typed);
 [[nodiscard]] Result<uint64_t> parse_count(std::string_view typed);
 // `cause` continues a sentence that begins with the typed text.
 [[nodiscard]] std::unexpected<Error> refuse_quantity(std::string_view typed, std::string_view cause);

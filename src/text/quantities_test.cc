@@ -135,7 +135,8 @@ TEST(Sizes, AreReadAsPeopleTypeThem) {
                           {"2 Megabytes", 2 * kMiB},
                           {"2 gibibytes", 2 * kGiB},
                           {"2 kbytes", 2 * kKiB},
-                          {"010", 10},
+                          {"0k", 0},
+                          {"1.k", kKiB},
                           {"8192T", kExactSizeMax}},
                          {{"", "not a size"},
                           {"M", "not a size"},
@@ -145,7 +146,10 @@ TEST(Sizes, AreReadAsPeopleTypeThem) {
                           {"1MM", "not a size"},
                           {"inf", "not a size"},
                           {"1M/s", "not a size"},
-                          {"0x10", "not a size"},
+                          {"0x10", "leading zero"},
+                          {"010", "leading zero"},
+                          {" +0100MiB", "leading zero"},
+                          {"00", "leading zero"},
                           {"1 000", "not a size"},
                           {"1Mbit", "not a size"},
                           {"-1", "negative"},
@@ -158,31 +162,19 @@ TEST(Sizes, AreReadAsPeopleTypeThem) {
                           {"18446744073709551616", "too large"}});
 }
 
-TEST(Sizes, OfNamespacesKeepTheirMeaning) {
-  expect_table<uint64_t>(size_parser({.older_forms = OlderSizeForms::kOfNamespaces}),
-                         {{"0.0001k", 1}, {"1.5", 2}, {"1.k", kKiB}, {"010G", 10 * kGiB}, {"1 M i B", kMiB}},
-                         {{"G", "not a size"}});
-}
-
-TEST(Sizes, OfTheQuotaKeepTheirMeaning) {
-  expect_table<uint64_t>(size_parser({.max = UINT64_MAX, .older_forms = OlderSizeForms::kOfQuota}),
+TEST(Sizes, MayFillSixtyFourBits) {
+  expect_table<uint64_t>(size_parser({.max = UINT64_MAX}),
                          {{"0", 0},
                           {"1000", 1000},
                           {"1K", kKiB},
                           {"1KB", kKiB},
                           {"1KiB", kKiB},
-                          {"010G", 8 * kGiB},
-                          {"0x10", 16},
-                          {"0x1b", 1},
-                          {"0x1b k", 27 * kKiB},
                           {"+4g", 4 * kGiB},
-                          {"GiB", kGiB},
                           {"1P", kGiB * kMiB},
                           {"15EiB", 15 * kGiB * kGiB},
                           {"18446744073709551615", UINT64_MAX},
                           {"0.5G", 512 * kMiB}},
                          {{"", "not a size"},
-                          {"0x", "not a size"},
                           {"09G", "leading zero"},
                           {"-1", "negative"},
                           {"16E", "too large"},
@@ -191,21 +183,15 @@ TEST(Sizes, OfTheQuotaKeepTheirMeaning) {
 }
 
 TEST(Sizes, CountInTheUnitOfTheFlag) {
-  expect_table<uint64_t>(
-      size_parser({.unit = kMiB, .min = kMiB, .max = 4 * kGiB, .older_forms = OlderSizeForms::kOfIntegers}),
-      {{"64", 64 * kMiB},
-       {"010", 8 * kMiB},
-       {"0x1b", 27 * kMiB},
-       {"4096", 4 * kGiB},
-       {"1.5 GB", 1536 * kMiB},
-       {"2048k", 2 * kMiB}},
-      {{"G", "not a size"},
-       {"0", "the least is 1MiB"},
-       {"4097", "the most is 4GiB"},
-       {"4.5G", "the most is 4GiB"},
-       {"0.5", "not a multiple of 1MiB"},
-       {"100k", "not a multiple of 1MiB"},
-       {"1.1G", "not a multiple of 1MiB"}});
+  expect_table<uint64_t>(size_parser({.unit = kMiB, .min = kMiB, .max = 4 * kGiB}),
+                         {{"64", 64 * kMiB}, {"4096", 4 * kGiB}, {"1.5 GB", 1536 * kMiB}, {"2048k", 2 * kMiB}},
+                         {{"G", "not a size"},
+                          {"0", "the least is 1MiB"},
+                          {"4097", "the most is 4GiB"},
+                          {"4.5G", "the most is 4GiB"},
+                          {"0.5", "not a multiple of 1MiB"},
+                          {"100k", "not a multiple of 1MiB"},
+                          {"1.1G", "not a multiple of 1MiB"}});
 }
 
 TEST(Sizes, AreRoundedForPeople) {
@@ -226,7 +212,7 @@ TEST(Rates, OfBytesAreReadAsPeopleTypeThem) {
                         {"60k/min", kKiB},
                         {"1k/min", 18},
                         {"1k/100ms", 10 * kKiB},
-                        {"0.5/s", 1}},
+                        {"0.5k/s", 512}},
                        {{"", "not a size"},
                         {"/s", "not a size"},
                         {"1M/", "not a duration"},

@@ -24,7 +24,7 @@ Result<double> parse_events(std::string_view amount) {
 Result<double> parse_bytes(std::string_view amount) {
   if (amount.ends_with("bps") || amount.ends_with("bit"))
     return refuse_quantity(amount, "may mean bits, and the rate is of bytes");
-  ASSIGN_OR_RETURN(const uint64_t bytes, parse_size(amount, {.older_forms = OlderSizeForms::kOfNamespaces}));
+  ASSIGN_OR_RETURN(const uint64_t bytes, parse_size(amount));
   return static_cast<double>(bytes);
 }
 

@@ -44,27 +44,6 @@ std::optional<uint64_t> bytes_in_unit(std::string_view name) {
   return std::nullopt;
 }
 
-struct SizeNumber {
-  std::string_view digits;  // empty if there is no number
-  int base = 10;
-};
-
-SizeNumber take_size_number(std::string_view& rest, OlderSizeForms forms) {
-  const bool is_quota = forms == OlderSizeForms::kOfQuota;
-  if (!is_quota && forms != OlderSizeForms::kOfIntegers) return {take_decimal(rest)};
-  if (is_quota && bytes_in_unit(rest)) return {"1"};
-  if (rest.starts_with("0x")) {
-    rest.remove_prefix(2);
-    const bool ends_at_digit = is_quota && rest.find_first_of(" \t") == std::string_view::npos;
-    const size_t end = ends_at_digit ? rest.find_last_of("0123456789") + 1 : rest.find_first_not_of("0123456789abcdef");
-    const std::string_view digits = rest.substr(0, end);
-    rest.remove_prefix(digits.size());
-    return {digits, 16};
-  }
-  const std::string_view digits = take_decimal(rest);
-  return {digits, digits.starts_with('0') && !digits.contains('.') ? 8 : 10};
-}
-
 }  // namespace
 
 Result<uint64_t> parse_size(std::string_view typed, const SizeRules& rules) {
@@ -73,13 +52,14 @@ Result<uint64_t> parse_size(std::string_view typed, const SizeRules& rules) {
     return refuse_quantity(typed, fmt::format("is too large: the most is {}", format_size_flag(max)));
   };
   ASSIGN_OR_RETURN(const std::string text, normalise_quantity(typed));
+  RETURN_IF_ERROR(check_no_leading_zero(typed));
   std::string_view rest = text;
-  const auto [digits, base] = take_size_number(rest, rules.older_forms);
+  const std::string_view digits = take_decimal(rest);
   const std::optional<uint64_t> unit = rest.empty() ? rules.unit : bytes_in_unit(without_outer_blanks(rest));
   if (digits.empty() || !unit) return refuse_quantity(typed, kMalformed);
 
   uint64_t bytes = 0;
-  if (base == 10 && digits.contains('.')) {
+  if (digits.contains('.')) {
     double number = 0;
     if (std::from_chars(digits.data(), digits.data() + digits.size(), number).ec != std::errc())
       return refuse_quantity(typed, "has too many digits");
@@ -88,12 +68,9 @@ Result<uint64_t> parse_size(std::string_view typed, const SizeRules& rules) {
     // Rounding down could turn a tiny limit into zero, which means none.
     bytes = static_cast<uint64_t>(std::ceil(exact));
     const bool splits_a_byte = std::ceil(exact) != exact && (*unit == 1 || exact < 1);
-    if (splits_a_byte && rules.older_forms != OlderSizeForms::kOfNamespaces)
-      return refuse_quantity(typed, "is finer than a byte");
+    if (splits_a_byte) return refuse_quantity(typed, "is finer than a byte");
   } else {
-    const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), bytes, base);
-    if (end != digits.data() + digits.size())
-      return refuse_quantity(typed, base == 8 ? "is ambiguous: leave out the leading zero" : kMalformed);
+    const std::errc error = std::from_chars(digits.data(), digits.data() + digits.size(), bytes).ec;
     if (error != std::errc() || bytes > rules.max / *unit) return too_large(rules.max);
     bytes *= *unit;
   }

@@ -12,19 +12,10 @@ namespace conclave {
 // A double holds all whole numbers up to here.
 inline constexpr uint64_t kExactSizeMax = uint64_t{1} << 53;
 
-// Scripts may rely on odd forms that some flags accept, so those keep their meaning there.
-enum class OlderSizeForms : uint8_t {
-  kNone,
-  kOfNamespaces,  // A fraction of a byte, as in 0.5 or 0.0001k, is rounded up.
-  kOfIntegers,    // 010 is octal, and 0x1b is hexadecimal.
-  kOfQuota,       // The same, but final letters are always the unit, and a unit alone means one of it.
-};
-
 struct SizeRules {
   uint64_t unit = 1;  // the bytes that a bare number counts, and of which the size must be a multiple
   uint64_t min = 0;
   uint64_t max = kExactSizeMax;
-  OlderSizeForms older_forms = OlderSizeForms::kNone;
 };
 
 // Returns bytes. A size such as 1.1G is rounded up to a whole byte.

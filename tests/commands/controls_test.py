@@ -175,9 +175,9 @@ class Queues(OnOneServer):
 class Pools(OnOneServer):
     def test_weights_and_paces_are_typed_like_other_numbers_and_rates(self):
         self.conclave("pool", "create", "p", "--shards", "1")
-        for typed, pace in (" +30 ", 30), ("2/s", 120), ("600 / hour", 10), ("None", 0), ("010", 8):
+        for typed, pace in (" +30 ", 30), ("2/s", 120), ("600 / hour", 10), ("None", 0):
             self.assertIn(f"--moves-per-minute {pace}\n", self.conclave("pool", "set", "p", "--moves-per-minute", typed))
-        for typed in "1/h", "-1", "1e6", "fast":
+        for typed in "1/h", "-1", "1e6", "fast", "010":
             self.assertIn("--moves-per-minute", self.refusal("pool", "set", "p", f"--moves-per-minute={typed}", code=USAGE))
         for typed in "+20", " 20\r", "20.0":
             self.assertEqual(self.json("pool", "weigh", "p", f"0={typed}"), [{"item": "0", "weight": "20"}])

@@ -8,13 +8,13 @@ from harness.shell import Shell
 class Accepted(Shell):
     def test_settings(self) -> None:
         self.start_cluster()
-        for typed, size in ("1.5 GB", 3 << 29), ("NONE", 0), ("4000000K", 4000000 << 10), ("010G", 8 << 30), ("off", 0):
+        for typed, size in ("1.5 GB", 3 << 29), ("NONE", 0), ("4000000K", 4000000 << 10), ("off", 0):
             self.assertEqual(int(self.json("setting", "quota", typed)["quota_bytes"]), size, typed)
         self.assertEqual(self.json("setting", "election-timeout", "1.5 Sec", "--timeout", "2 min")["election_timeout_ms"], 1500)
 
     def test_limits_of_a_namespace(self) -> None:
         self.start_cluster()
-        self.conclave("namespace", "create", "team", "--quota", "010M", "--write-rate", "2mb/sec",
+        self.conclave("namespace", "create", "team", "--quota", "10M", "--write-rate", "2mb/sec",
                       "--read-rate", "60M/min", "--sessions", "5")
         limits = self.json("namespaces")["namespaces"][0]["limits"]
         self.assertEqual({name: int(value) for name, value in limits.items() if int(value or 0)},
@@ -57,6 +57,9 @@ class Refused(Shell):
                 ("queue work q --retry-after 75=1h30 -- true", "30 needs a unit"),
                 ("queue set q --starts-per-second 1/h", "--starts-per-second: '1/h' is not a number from 0.01"),
                 ("setting quota -1", "SIZE: '-1' is negative"),
+                ("setting quota 0100MiB", "SIZE: '0100MiB' is ambiguous: write a decimal number without a leading zero"),
+                ("pool create p --shards 010", "--shards: '010' is ambiguous"),
+                ("kv get a --revision 0x10", "--revision: '0x10' is ambiguous"),
                 ("setting quota 16E", "SIZE: '16E' is too large"),
                 ("namespace set a --write-rate 1/min", "--write-rate: '1/min' is less than a byte per second"),
                 ("config show --snapshot-log-mib 0", "--snapshot-log-mib: '0' is too small: the least is 1MiB"),

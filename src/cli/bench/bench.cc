@@ -265,8 +265,7 @@ void add_bench(const Command& top) {
   kv.add_choice("--workload", options.workload, {"put", "get", "lease"}, "put, get or lease");
   kv.add_bounded("--keys", options.keys, {1, 100'000'000}, "how many keys are used (default 100000)");
   kv.add_switch("--fill", options.fills_keys, "create all the keys first; without it, get creates at most 10000");
-  add_size_flag(kv, "--value-bytes", options.value_bytes, {.max = 1 << 20, .older_forms = OlderSizeForms::kOfIntegers},
-                "the value size in bytes (default 64)");
+  add_size_flag(kv, "--value-bytes", options.value_bytes, {.max = 1 << 20}, "the value size in bytes (default 64)");
   const Command lock =
       verb("lock", "locks through etcd's lock service: one per client, or one contended lock", make_lock_load);
   clients(lock);
@@ -282,8 +281,7 @@ void add_bench(const Command& top) {
                    "busy, or idle: one task at a time, from its put to its start");
   queue.add_bounded("--waiting", options.backlog_tasks, {0, 10'000'000},
                     "the number of tasks kept waiting (default 1000)");
-  add_size_flag(queue, "--value-bytes", options.value_bytes,
-                {.max = 1 << 16, .older_forms = OlderSizeForms::kOfIntegers}, "the task size in bytes (default 64)");
+  add_size_flag(queue, "--value-bytes", options.value_bytes, {.max = 1 << 16}, "the task size in bytes (default 64)");
   queue.add_switch("--keep", options.keeps_queue, "do not delete the queue and its tasks after the run");
   const Command watch = verb("watch", "one key, many watchers: from the put to the last delivery", make_watch_load);
   watch.add_bounded("--watchers", options.watchers, {1, 100'000},

@@ -29,7 +29,6 @@
 #include "text/quantities.h"
 #include "text/quoting.h"
 #include "text/rates.h"
-#include "text/sizes.h"
 
 namespace conclave::cli {
 namespace {
@@ -88,14 +87,11 @@ Outcome<> run_create(const Arguments& arguments) {
 
 int64_t parse_pace(const std::string& typed) {
   if (means_no_limit(typed)) return 0;
+  if (const Status plain = check_no_leading_zero(typed); !plain)
+    throw UsageError("--moves-per-minute", plain.error().message);
   const Result<double> rate = parse_rate(typed, RateOf::kEvents);
-  double pace = rate.value_or(-1) * (typed.contains('/') ? 60 : 1);
-  // Release 0.4 read 010 as octal, and 0x10 as hexadecimal.
-  if (typed.starts_with('0')) {
-    if (const Result<uint64_t> old = parse_size(typed, {.older_forms = OlderSizeForms::kOfIntegers}))
-      pace = static_cast<double>(*old);
-  }
-  if (!rate && pace < 0) throw UsageError("--moves-per-minute", rate.error().message);
+  if (!rate) throw UsageError("--moves-per-minute", rate.error().message);
+  const double pace = *rate * (typed.contains('/') ? 60 : 1);
   if (pace > client::limits::kMovesPerMinuteMax || std::abs(pace - std::round(pace)) > pace * 1e-9) {
     throw UsageError("--moves-per-minute",
                      fmt::format("'{}' is not a whole number from 0 to 100000 per minute", typed));

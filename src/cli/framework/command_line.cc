@@ -80,6 +80,15 @@ Outcome<> check_arguments(const CLI::App& app) {
   return {};
 }
 
+// CLI11 would read 010 as octal.
+template <class Number>
+CLI::Option* add_decimal(CLI::App& app, const std::string& name, Number& target, const std::string& text) {
+  return app.add_option(name, target, text)->check([](const std::string& typed) {
+    const Status plain = check_no_leading_zero(typed);
+    return plain ? std::string() : plain.error().message;
+  });
+}
+
 }  // namespace
 
 Command Command::add_subcommand(const std::string& name, const std::string& text) const {
@@ -130,28 +139,28 @@ void Command::add_repeated(const std::string& name, const std::string& placehold
 }
 
 void Command::add_number(const std::string& name, int64_t& target, NumberRange range, const std::string& text) const {
-  app_->add_option(name, target, text)->check(CLI::Range(range.min, range.max).description(""));
+  add_decimal(*app_, name, target, text)->check(CLI::Range(range.min, range.max).description(""));
 }
 
 void Command::add_bounded(const std::string& name, int64_t& target, NumberRange range, const std::string& text) const {
-  app_->add_option(name, target, text)->check(CLI::Range(range.min, range.max));
+  add_decimal(*app_, name, target, text)->check(CLI::Range(range.min, range.max));
 }
 
 void Command::add_bounded(const std::string& name, uint64_t& target, NumberRange range, const std::string& text) const {
-  app_->add_option(name, target, text)->check(CLI::Range(range.min, range.max));
+  add_decimal(*app_, name, target, text)->check(CLI::Range(range.min, range.max));
 }
 
 void Command::add_bounded(const std::string& name, uint32_t& target, NumberRange range, const std::string& text) const {
-  app_->add_option(name, target, text)
+  add_decimal(*app_, name, target, text)
       ->check(CLI::Range(static_cast<uint32_t>(range.min), static_cast<uint32_t>(range.max)));
 }
 
 void Command::add_integer(const std::string& name, int64_t& target, const std::string& text) const {
-  app_->add_option(name, target, text);
+  add_decimal(*app_, name, target, text);
 }
 
 void Command::add_integer(const std::string& name, uint64_t& target, const std::string& text) const {
-  app_->add_option(name, target, text);
+  add_decimal(*app_, name, target, text);
 }
 
 void Command::add_choice(const std::string& name, std::string& target, const std::vector<std::string>& choices,

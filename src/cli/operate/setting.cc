@@ -114,8 +114,7 @@ void add_setting(const Command& top) {
   });
   const Command quota = setting.add_subcommand("quota", "the memory limit for live keys and values on each server");
   add_common_flags(quota, arguments);
-  add_size_flag(quota, "SIZE", arguments->bytes, {.max = UINT64_MAX, .older_forms = OlderSizeForms::kOfQuota},
-                "such as 4GiB, or none");
+  add_size_flag(quota, "SIZE", arguments->bytes, {.max = UINT64_MAX}, "such as 4GiB, or none");
   quota.allow_none("SIZE");
   quota.require("SIZE");
   quota.on_run([arguments] { return set_quota(*arguments); });

@@ -242,9 +242,7 @@ void add_options(const Command& verb, StartOptions& options) {
     verb.show_default(flag, format_duration_flag(value));
   };
   const auto mib = [&verb](const std::string& flag, uint64_t& value, uint64_t min, uint64_t max, const char* meaning) {
-    add_size_flag(verb, flag, value,
-                  {.unit = 1 << 20, .min = min << 20, .max = max << 20, .older_forms = OlderSizeForms::kOfIntegers},
-                  meaning);
+    add_size_flag(verb, flag, value, {.unit = 1 << 20, .min = min << 20, .max = max << 20}, meaning);
     verb.show_default(flag, std::to_string(value));
   };
   text("--name", server.name, "this server's name in --join");
