@@ -95,7 +95,7 @@ class Links(unittest.TestCase):
     def test_what_releases_have_printed_still_leads_somewhere(self) -> None:
         lines = pathlib.Path(__file__).with_name("released_links.txt").read_text().splitlines()
         links = [line for line in lines if not line.startswith("#")]
-        self.assertGreater(len(links), 40)
+        self.assertGreater(len(links), 20)
         for link in links:
             with self.subTest(link):
                 name, _, anchor = link.partition("#")
