@@ -1,12 +1,12 @@
 #include "calendar/recurrence.h"
 
 #include <algorithm>
-#include <cctype>
 #include <chrono>
 #include <utility>
 
 #include <fmt/format.h>
 
+#include "base/ascii.h"
 #include "text/durations.h"
 #include "text/quantities.h"
 
@@ -20,7 +20,7 @@ constexpr std::pair<std::string_view, std::string_view> kWords[] = {
 // No zone has ever moved its clocks by this much.
 constexpr int64_t kChangeSecondsMax = 2 * kSecondsPerDay;
 
-Result<std::string> in_lower_case(std::string_view expression) {
+Result<std::string> normalised(std::string_view expression) {
   if (expression.size() > kExpressionBytesMax)
     return fail(ErrorCode::kInvalidArgument, "an expression has at most {} bytes", kExpressionBytesMax);
   std::string text;
@@ -28,13 +28,13 @@ Result<std::string> in_lower_case(std::string_view expression) {
     const bool is_blank = c == '\t' || c == '\n' || c == '\r';
     if (!is_blank && (c < ' ' || c > '~'))
       return fail(ErrorCode::kInvalidArgument, "an expression has only printable ASCII characters");
-    text += is_blank ? ' ' : static_cast<char>(std::tolower(c));
+    text += is_blank ? ' ' : in_lower_case(static_cast<char>(c));
   }
-  return std::string(without_outer_blanks(text));
+  return std::string(trimmed(text));
 }
 
 Result<int64_t> parse_period(std::string_view text) {
-  ASSIGN_OR_RETURN(const Duration period, parse_duration(without_outer_blanks(text)));
+  ASSIGN_OR_RETURN(const Duration period, parse_duration(trimmed(text)));
   if (period == Duration::zero() || period % std::chrono::seconds(1) != Duration::zero())
     return fail(ErrorCode::kInvalidArgument, "the period of @every is a whole number of seconds, and at least one");
   return period / std::chrono::seconds(1);
@@ -49,7 +49,7 @@ std::string time_of_day(LocalSeconds time) {
 
 Result<Recurrence> Recurrence::parse(std::string_view expression, std::string_view zone) {
   ASSIGN_OR_RETURN(const TimeZone rules, TimeZone::named(zone));
-  ASSIGN_OR_RETURN(const std::string text, in_lower_case(expression));
+  ASSIGN_OR_RETURN(const std::string text, normalised(expression));
   if (text.starts_with(kEvery)) {
     ASSIGN_OR_RETURN(const int64_t period, parse_period(std::string_view(text).substr(kEvery.size())));
     return Recurrence(rules, std::nullopt, period);

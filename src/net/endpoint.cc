@@ -6,6 +6,7 @@
 
 #include <fmt/format.h>
 
+#include "base/ascii.h"
 #include "net/tcp/address.h"
 
 namespace conclave::net {
@@ -13,14 +14,6 @@ namespace {
 
 constexpr uint16_t kDefaultClientPort = 2379;
 constexpr std::string_view kEndpointSeparators = " \t\r\n\v\f";
-
-std::string in_lower_case(std::string_view text) {
-  std::string lower(text);
-  for (char& c : lower) {
-    if (c >= 'A' && c <= 'Z') c = static_cast<char>(c - 'A' + 'a');
-  }
-  return lower;
-}
 
 Result<Endpoint> parse_unix_endpoint(std::string_view text) {
   std::string_view path = text.substr(kUnixPrefix.size());

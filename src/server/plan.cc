@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "base/ascii.h"
 #include "server/ports/client_urls.h"
 
 namespace conclave::server {
@@ -40,7 +41,7 @@ Result<AnonymousClients> anonymous_clients_of(const ServerOptions& options) {
 }  // namespace
 
 Result<Address> parse_address(std::string_view text) {
-  const std::string_view address = net::trimmed(text);
+  const std::string_view address = trimmed(text);
   const size_t colon = address.ends_with(']') ? std::string_view::npos : address.rfind(':');
   const std::string_view digits = colon == std::string_view::npos ? address : address.substr(colon + 1);
   uint16_t port = 0;

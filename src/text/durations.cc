@@ -8,6 +8,7 @@
 
 #include <fmt/format.h>
 
+#include "base/ascii.h"
 #include "text/quantities.h"
 
 namespace conclave {
@@ -61,14 +62,14 @@ Result<Duration> parse_duration(std::string_view typed) {
     const std::string_view number = take_decimal(rest);
     if (number.empty()) return refuse_quantity(typed, kMalformed);
     if (number == text && number.find_first_not_of("0.") == std::string_view::npos) return total;
-    rest = without_outer_blanks(rest);
+    rest = trimmed(rest);
     if (rest.empty())
       return refuse_quantity(typed, fmt::format("is not a duration: {} needs a unit, such as s", number));
     const std::string_view name = rest.substr(0, rest.find_first_not_of("abcdefghijklmnopqrstuvwxyz"));
     if (name.empty()) return refuse_quantity(typed, kMalformed);
     const TimeUnit* const unit = time_unit_named(name);
     if (unit == nullptr) return refuse_quantity(typed, "is not a duration: the units are ms, s, min, h, d and w");
-    rest = without_outer_blanks(rest.substr(name.size()));
+    rest = trimmed(rest.substr(name.size()));
 
     const size_t point = std::min(number.find('.'), number.size());
     int64_t whole = 0;

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <charconv>
 
+#include "base/ascii.h"
+
 namespace conclave {
 
 bool means_no_limit(std::string_view typed) {
@@ -10,22 +12,12 @@ bool means_no_limit(std::string_view typed) {
   return word && !typed.contains('+') && (*word == "none" || *word == "off");
 }
 
-std::string_view without_outer_blanks(std::string_view text) {
-  constexpr std::string_view kBlanks = " \t\n\v\f\r";
-  const size_t first = text.find_first_not_of(kBlanks);
-  if (first == std::string_view::npos) return {};
-  return text.substr(first, text.find_last_not_of(kBlanks) + 1 - first);
-}
-
 Result<std::string> normalise_quantity(std::string_view typed) {
-  std::string text(without_outer_blanks(typed));
+  std::string text = in_lower_case(trimmed(typed));
   if (text.starts_with('-')) return refuse_quantity(typed, "is negative");
   if (text.contains(','))
     return refuse_quantity(typed, "is ambiguous: write a fraction with a point, and thousands without a comma");
   if (text.starts_with('+')) text.erase(0, 1);
-  for (char& letter : text) {
-    if (letter >= 'A' && letter <= 'Z') letter = static_cast<char>(letter - 'A' + 'a');
-  }
   return text;
 }
 
@@ -36,7 +28,7 @@ std::string_view take_decimal(std::string_view& rest) {
 }
 
 Status check_no_leading_zero(std::string_view typed) {
-  std::string_view number = without_outer_blanks(typed);
+  std::string_view number = trimmed(typed);
   if (number.starts_with('+') || number.starts_with('-')) number.remove_prefix(1);
   if (!number.starts_with('0') || number.find_first_of("0123456789xX", 1) != 1) return {};
   return refuse_quantity(typed, "is ambiguous: write a decimal number without a leading zero");

@@ -13,7 +13,6 @@ namespace conclave {
 // Returns whether `typed` is "none" or "off", in any case. The caller knows which value stands for no limit.
 [[nodiscard]] bool means_no_limit(std::string_view typed);
 
-[[nodiscard]] std::string_view without_outer_blanks(std::string_view text);
 // Returns `typed` in lower case, without a plus sign and the blanks around it. Refuses a minus sign and a comma.
 [[nodiscard]] Result<std::string> normalise_quantity(std::string_view typed);
 // Removes the digits and points at the start of `rest`, and returns them. The result is empty unless they are a number.

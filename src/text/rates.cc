@@ -5,6 +5,7 @@
 #include <cmath>
 #include <string>
 
+#include "base/ascii.h"
 #include "text/durations.h"
 #include "text/quantities.h"
 #include "text/sizes.h"
@@ -40,10 +41,10 @@ Result<Duration> parse_period(std::string_view period) {
 Result<double> parse_rate(std::string_view typed, RateOf what) {
   ASSIGN_OR_RETURN(const std::string text, normalise_quantity(typed));
   const size_t slash = text.find('/');
-  const std::string_view before = without_outer_blanks(std::string_view(text).substr(0, slash));
+  const std::string_view before = trimmed(std::string_view(text).substr(0, slash));
   const Result<double> amount = what == RateOf::kBytes ? parse_bytes(before) : parse_events(before);
   const Result<Duration> period =
-      parse_period(slash == std::string::npos ? "s" : without_outer_blanks(std::string_view(text).substr(slash + 1)));
+      parse_period(slash == std::string::npos ? "s" : trimmed(std::string_view(text).substr(slash + 1)));
   if (!amount || !period) {
     return refuse_quantity(typed,
                            fmt::format("is not a rate such as {}: {}", what == RateOf::kBytes ? "2MiB/s" : "30/min",

@@ -7,6 +7,7 @@
 
 #include <fmt/format.h>
 
+#include "base/ascii.h"
 #include "text/quantities.h"
 
 namespace conclave {
@@ -55,7 +56,7 @@ Result<uint64_t> parse_size(std::string_view typed, const SizeRules& rules) {
   RETURN_IF_ERROR(check_no_leading_zero(typed));
   std::string_view rest = text;
   const std::string_view digits = take_decimal(rest);
-  const std::optional<uint64_t> unit = rest.empty() ? rules.unit : bytes_in_unit(without_outer_blanks(rest));
+  const std::optional<uint64_t> unit = rest.empty() ? rules.unit : bytes_in_unit(trimmed(rest));
   if (digits.empty() || !unit) return refuse_quantity(typed, kMalformed);
 
   uint64_t bytes = 0;

@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "base/ascii.h"
 #include "keyspace/commands/internal_command.h"
 #include "net/tcp/address.h"
 
@@ -81,7 +82,7 @@ std::optional<std::string> address_of_url(std::string_view url) {
     if (!url.starts_with(scheme)) continue;
     const std::string_view text = url.substr(scheme.size());
     const auto address = net::parse_address(text);
-    if (!address || net::trimmed(text) != text) return std::nullopt;
+    if (!address || trimmed(text) != text) return std::nullopt;
     // Normalise the address, because a member's id is derived from its exact text.
     return address->text();
   }

@@ -1,11 +1,11 @@
 #include "api/gate/gate.h"
 
 #include <algorithm>
-#include <cctype>
 
 #include "api/admission/grant_pause.h"
 #include "api/admission/limiter.h"
 #include "api/gate/reserved.h"
+#include "base/ascii.h"
 #include "base/base64.h"
 #include "keyspace/tables/clearance.h"
 #include "node/common/features.h"
@@ -21,8 +21,7 @@ constexpr uint32_t kRetriesMax = 3;
 
 // HTTP's schemes are not case-sensitive.
 bool strip_auth_scheme(std::string_view& credentials, std::string_view scheme) {
-  const auto lower = [](unsigned char c) { return std::tolower(c); };
-  if (!std::ranges::equal(credentials.substr(0, scheme.size()), scheme, {}, lower)) return false;
+  if (!equals_ignoring_case(credentials.substr(0, scheme.size()), scheme)) return false;
   credentials.remove_prefix(std::min(credentials.find_first_not_of(' ', scheme.size()), credentials.size()));
   return true;
 }

@@ -15,6 +15,7 @@
 #include "api/common/limits.h"
 #include "api/common/status.h"
 #include "api/json/plain_json.h"
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/json.h"
 #include "base/mark.h"
@@ -36,7 +37,7 @@ std::string native_route_of(const Method& method) {
     const bool is_upper = c >= 'A' && c <= 'Z';
     if (c == '/' && route.ends_with('s')) route.pop_back();
     if (is_upper && !route.empty() && !route.ends_with('/')) route += '_';
-    route += is_upper ? static_cast<char>(c - 'A' + 'a') : c;
+    route += in_lower_case(c);
   }
   return route;
 }
@@ -158,12 +159,7 @@ std::string_view take_json_object(std::string_view& rest) {
   return std::exchange(rest, {});
 }
 
-std::string_view trim(std::string_view text) {
-  constexpr std::string_view kSpace = " \t\r\n";
-  const size_t begin = text.find_first_not_of(kSpace);
-  if (begin == std::string_view::npos) return {};
-  return text.substr(begin, text.find_last_not_of(kSpace) - begin + 1);
-}
+constexpr std::string_view kJsonBlanks = " \t\r\n";
 
 // Presents an HTTP request to a handler as if it were a gRPC call. When either side ends, it ends the other.
 class JsonCall final : public net::HttpHandler, public net::ServerCall, public TimerTarget {
@@ -187,7 +183,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
       context_.timers().set(*this, deadline_);
     }
     std::vector<std::string> messages;
-    std::string_view rest = trim(body);
+    std::string_view rest = trimmed(body, kJsonBlanks);
     // An empty body means no requests for a streaming method, and a default request otherwise.
     if (rest.empty() && !descriptor_.client_streaming()) messages.emplace_back();
     while (!rest.empty()) {
@@ -199,7 +195,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
                         fmt::format("the body is not a {} in JSON", descriptor_.input_type()->full_name()));
       }
       messages.push_back(message->SerializeAsString());
-      rest = trim(rest);
+      rest = trimmed(rest, kJsonBlanks);
     }
     handler_ = service.open(*this);
     if (handler_ == nullptr && !finished_) return end_with(GrpcCode::kUnimplemented, "unknown method");

@@ -1,11 +1,11 @@
 #include "cli/coordinate/schedule_report.h"
 
 #include <algorithm>
-#include <cctype>
 #include <utility>
 
 #include <fmt/format.h>
 
+#include "base/ascii.h"
 #include "calendar/time_zone.h"
 #include "cli/output/json.h"
 #include "diagnosis/schedule_problems.h"
@@ -39,9 +39,7 @@ std::string state_of(const v1::ScheduleDescription& schedule) {
 }
 
 std::string outcome_of(const v1::LastRun& run) {
-  std::string word = run.state() == v1::LastRun::NONE ? "" : v1::LastRun::State_Name(run.state());
-  for (char& each : word) each = static_cast<char>(std::tolower(static_cast<unsigned char>(each)));
-  return word;
+  return run.state() == v1::LastRun::NONE ? "" : in_lower_case(v1::LastRun::State_Name(run.state()));
 }
 
 Field time_limit_field(std::string name, uint64_t ms) {

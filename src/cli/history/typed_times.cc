@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <array>
-#include <cctype>
 #include <chrono>
 #include <cstdlib>
 #include <filesystem>
@@ -15,6 +14,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "base/ascii.h"
 #include "calendar/zone_files.h"
 #include "cli/history/local_zone.h"
 #include "text/durations.h"
@@ -34,12 +34,6 @@ std::string format_to_second(int64_t ms) {
   std::string text = calendar::format_utc(ms / 1000);
   text.pop_back();
   return text;
-}
-
-std::string in_lower_case(std::string_view text) {
-  std::string lower(text);
-  for (char& each : lower) each = static_cast<char>(std::tolower(static_cast<unsigned char>(each)));
-  return lower;
 }
 
 // Takes words and numbers from the start of a text. A call that finds no match takes nothing.

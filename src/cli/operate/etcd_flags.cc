@@ -3,13 +3,13 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cctype>
 #include <ranges>
 #include <string>
 #include <string_view>
 
 #include <fmt/format.h>
 
+#include "base/ascii.h"
 #include "cli/framework/failure.h"
 
 namespace conclave::cli {
@@ -115,8 +115,7 @@ std::vector<std::string> explain_etcd_variables() {
     const std::string_view name = variable.substr(0, variable.find('='));
     if (!name.starts_with(kPrefix)) continue;
     std::string flag = "--";
-    for (const char letter : name.substr(kPrefix.size()))
-      flag += letter == '_' ? '-' : static_cast<char>(std::tolower(static_cast<unsigned char>(letter)));
+    for (const char letter : name.substr(kPrefix.size())) flag += letter == '_' ? '-' : in_lower_case(letter);
     if (const std::string_view answer = answer_for(flag); !answer.empty())
       lines.push_back(fmt::format("{} is an etcd variable, and is ignored. {}", name, answer));
   }

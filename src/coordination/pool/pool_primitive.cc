@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "base/ascii.h"
 #include "base/metric_label.h"
 #include "coordination/pool/pool_operations.h"
 
@@ -88,8 +89,7 @@ void PoolPrimitive::add_metrics(const keyspace::Store& /*store*/, Instant now, s
     counts[v1::NOT_SERVABLE] += planner.ignored_items();
     for (size_t why = 0; why < counts.size(); ++why) {
       if (counts[why] == 0) continue;
-      std::string reason = v1::Unserved_Name(static_cast<v1::Unserved>(why));
-      std::ranges::transform(reason, reason.begin(), [](unsigned char c) { return std::tolower(c); });
+      const std::string reason = in_lower_case(v1::Unserved_Name(static_cast<v1::Unserved>(why)));
       out += fmt::format("conclave_pool_items_unserved{{pool=\"{}\",reason=\"{}\"}} {}\n", pool, reason, counts[why]);
     }
   });

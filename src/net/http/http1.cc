@@ -7,6 +7,8 @@
 
 #include <fmt/format.h>
 
+#include "base/ascii.h"
+
 namespace conclave::net {
 namespace {
 
@@ -29,19 +31,8 @@ bool is_field_value(std::string_view text) {
   });
 }
 
-char lower(char c) {
-  return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
-}
-
-bool equals_ignoring_case(std::string_view a, std::string_view b) {
-  return std::equal(a.begin(), a.end(), b.begin(), b.end(), [](char x, char y) { return lower(x) == lower(y); });
-}
-
-std::string_view trim(std::string_view text) {
-  while (!text.empty() && (text.front() == ' ' || text.front() == '\t')) text.remove_prefix(1);
-  while (!text.empty() && (text.back() == ' ' || text.back() == '\t')) text.remove_suffix(1);
-  return text;
-}
+// Other blanks make a field invalid, and so must stay.
+constexpr std::string_view kFieldBlanks = " \t";
 
 struct ParsedHeaders {
   std::optional<std::string_view> host;
@@ -98,7 +89,7 @@ bool parse_length(std::string_view value, ParsedHeaders& fields) {
 bool parse_connection(std::string_view value, ParsedHeaders& fields) {
   while (!value.empty()) {
     const size_t comma = std::min(value.find(','), value.size());
-    const std::string_view option = trim(value.substr(0, comma));
+    const std::string_view option = trimmed(value.substr(0, comma), kFieldBlanks);
     if (equals_ignoring_case(option, "close")) fields.close = true;
     if (equals_ignoring_case(option, "keep-alive")) fields.keep_alive = true;
     value.remove_prefix(std::min(comma + 1, value.size()));
@@ -110,10 +101,9 @@ bool parse_field(std::string_view line, ParsedHeaders& fields, HttpRequest& requ
   const size_t colon = line.find(':');
   if (colon == std::string_view::npos) return false;
   const std::string_view name = line.substr(0, colon);
-  const std::string_view value = trim(line.substr(colon + 1));
+  const std::string_view value = trimmed(line.substr(colon + 1), kFieldBlanks);
   if (!is_token(name) || !is_field_value(value)) return false;
-  request.fields.emplace_back(name, value);
-  std::ranges::transform(request.fields.back().first, request.fields.back().first.begin(), lower);
+  request.fields.emplace_back(in_lower_case(name), value);
   if (equals_ignoring_case(name, "expect")) fields.expects_continue = equals_ignoring_case(value, "100-continue");
   if (equals_ignoring_case(name, "host")) {
     if (fields.host) return false;

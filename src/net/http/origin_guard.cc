@@ -9,6 +9,7 @@
 
 #include <fmt/format.h>
 
+#include "base/ascii.h"
 #include "base/mark.h"
 #include "net/tcp/address.h"
 
@@ -30,9 +31,7 @@ bool is_host_name(std::string_view host) {
 }
 
 bool read_host(std::string_view text, Authority& out) {
-  out.host = text;
-  std::ranges::transform(out.host, out.host.begin(),
-                         [](char c) { return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c; });
+  out.host = in_lower_case(text);
   if (text.starts_with('[')) {
     if (!text.ends_with(']')) return false;
     out.host = out.host.substr(1, out.host.size() - 2);

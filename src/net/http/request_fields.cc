@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <array>
 
+#include "base/ascii.h"
+
 namespace conclave::net {
 namespace {
 
@@ -42,13 +44,6 @@ bool is_valid_field_value(std::string_view value) {
   return found == std::array<uint8_t, kScanBlockBytes>{};
 }
 
-bool is_te_trailers(std::string_view value) {
-  constexpr std::string_view kTrailers = "trailers";
-  return std::equal(value.begin(), value.end(), kTrailers.begin(), kTrailers.end(), [](char a, char b) {
-    return (a >= 'A' && a <= 'Z' ? static_cast<char>(a + ('a' - 'A')) : a) == b;
-  });
-}
-
 }  // namespace
 
 bool RequestFields::take(std::string_view name, std::string_view value) {
@@ -58,7 +53,7 @@ bool RequestFields::take(std::string_view name, std::string_view value) {
   if (!is_valid_field_name(name) ||
       std::find(kForbiddenHeaders.begin(), kForbiddenHeaders.end(), name) != kForbiddenHeaders.end())
     return false;
-  return name != "te" || is_te_trailers(value);
+  return name != "te" || equals_ignoring_case(value, "trailers");
 }
 
 bool RequestFields::check_pseudo_header(std::string_view name, std::string_view value) {

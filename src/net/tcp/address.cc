@@ -7,10 +7,10 @@
 
 #include <fmt/format.h>
 
+#include "base/ascii.h"
+
 namespace conclave::net {
 namespace {
-
-constexpr std::string_view kBlanks = " \t\r\n";
 
 // The address may have a zone, as in "fe80::1%eth0".
 bool is_ipv6(std::string_view text) {
@@ -55,12 +55,6 @@ Result<Address> parse_address(std::string_view text) {
     return fail(ErrorCode::kInvalidArgument, "'{}' is not HOST:PORT: write [{}]:PORT", text, address);
   }
   return fail(ErrorCode::kInvalidArgument, "'{}' is not HOST:PORT", text);
-}
-
-std::string_view trimmed(std::string_view text) {
-  const size_t first = text.find_first_not_of(kBlanks);
-  if (first == std::string_view::npos) return {};
-  return text.substr(first, text.find_last_not_of(kBlanks) - first + 1);
 }
 
 std::vector<std::string_view> split_list(std::string_view list) {

@@ -27,8 +27,6 @@ struct Address {
 // Parses a host without a port. Brackets are optional.
 [[nodiscard]] Result<std::string> parse_host(std::string_view text);
 
-// Removes leading and trailing whitespace.
-[[nodiscard]] std::string_view trimmed(std::string_view text);
 // Splits a list at its commas and trims the items. Empty items are dropped.
 [[nodiscard]] std::vector<std::string_view> split_list(std::string_view list);
 

@@ -4,6 +4,7 @@
 
 #include <fmt/format.h>
 
+#include "base/ascii.h"
 #include "keyspace/commands/internal_command.h"
 #include "keyspace/tables/clearance.h"
 
@@ -15,11 +16,7 @@ constexpr uint8_t kPlacementFormatVersion = 1;
 }  // namespace
 
 std::string canonical_zone(std::string_view zone) {
-  std::string lower(zone);
-  for (char& each : lower) {
-    if (each >= 'A' && each <= 'Z') each = static_cast<char>(each - 'A' + 'a');
-  }
-  return lower;
+  return in_lower_case(zone);
 }
 
 std::string placement_record_key(NodeId member) {

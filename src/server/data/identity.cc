@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "base/ascii.h"
 #include "base/crc32c.h"
 #include "server/data/small_file.h"
 
@@ -78,7 +79,7 @@ Result<Identity> decode(std::string_view whole) {
 
 Result<JoinEntry> parse_entry(std::string_view text) {
   const size_t equals = std::min(text.find('='), text.size());
-  const std::string_view name = net::trimmed(text.substr(0, equals));
+  const std::string_view name = trimmed(text.substr(0, equals));
   const std::string_view address = text.substr(std::min(equals + 1, text.size()));
   if (name.empty() || address.empty() || name.find_first_of(" \t\r\n") != std::string_view::npos) {
     return fail(ErrorCode::kInvalidArgument, "'{}' is not NAME=HOST:PORT", text);
