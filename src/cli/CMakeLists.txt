@@ -45,6 +45,8 @@ conclave_library(conclave_commands
   DEPENDS conclave_calendar conclave_cli conclave_diagnosis conclave_mover conclave_server conclave_timeline_proto conclave_wal ZLIB::ZLIB
   LIGHTLY_OPTIMISED
   PRIVATE_NAMES Arguments kRetryDelay print_table)
+find_package(absl REQUIRED)
+target_link_libraries(conclave_commands PRIVATE absl::strings absl::time)
 conclave_test(typed_times_test SOURCES history/typed_times_test.cc DEPENDS conclave_commands)
 conclave_binary(conclave SOURCES main.cc DEPENDS conclave_commands conclave_load_generator conclave_allocator)
 conclave_link_optimised_first(conclave conclave)

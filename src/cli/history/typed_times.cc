@@ -2,15 +2,18 @@
 
 #include <algorithm>
 #include <array>
-#include <chrono>
+#include <charconv>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <optional>
 #include <set>
-#include <sstream>
+#include <utility>
 #include <vector>
 
+#include <absl/strings/str_replace.h>
+#include <absl/strings/str_split.h>
+#include <absl/time/time.h>
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
@@ -24,6 +27,12 @@ namespace {
 
 constexpr int64_t kDayMs = 86'400'000;
 constexpr int64_t kTimeMsMax = 253'402'214'400'000;  // the end of the year 9999
+constexpr size_t kShownTimeBytesMax = 64;
+constexpr std::string_view kLowerLetters = "abcdefghijklmnopqrstuvwxyz";
+
+bool is_number(std::string_view text) {
+  return !text.empty() && text.find_first_not_of("0123456789") == std::string_view::npos;
+}
 
 int64_t local_offset_ms(int64_t ms) {
   return read_zone(compiled_local_zone(), ms).offset_ms;
@@ -36,197 +45,122 @@ std::string format_to_second(int64_t ms) {
   return text;
 }
 
-// Takes words and numbers from the start of a text. A call that finds no match takes nothing.
-class TimeScanner {
- public:
-  explicit TimeScanner(std::string_view text) : rest_(text) {}
-
-  [[nodiscard]] std::string_view rest() const { return rest_; }
-  void skip_spaces() { rest_.remove_prefix(std::min(rest_.find_first_not_of(' '), rest_.size())); }
-  bool take(std::string_view word) {
-    if (!rest_.starts_with(word)) return false;
-    rest_.remove_prefix(word.size());
-    return true;
-  }
-  std::optional<int64_t> number(size_t digits_min, size_t digits_max) {
-    const size_t digits = std::min({rest_.find_first_not_of("0123456789"), rest_.size(), digits_max});
-    if (digits < digits_min) return std::nullopt;
-    int64_t value = 0;
-    for (const char digit : rest_.substr(0, digits)) value = value * 10 + (digit - '0');
-    rest_.remove_prefix(digits);
-    return value;
-  }
-
- private:
-  std::string_view rest_;
-};
-
 bool is_zone_file(std::string_view name) {
   std::ifstream file(machine_zones_folder() / name);
   std::array<char, 4> magic{};
   return file.read(magic.data(), magic.size()) && std::string_view(magic.data(), magic.size()) == "TZif";
 }
 
-// Takes the name of a zone in a POSIX rule in lower case, such as "cet" or "<+03>".
-bool take_zone_name(TimeScanner& text) {
-  const std::string_view rest = text.rest();
-  const std::string_view name = rest.starts_with('<')
-                                    ? rest.substr(0, rest.find('>') + 1)
-                                    : rest.substr(0, rest.find_first_not_of("abcdefghijklmnopqrstuvwxyz"));
-  return name.size() >= 3 && text.take(name);
-}
-
-bool take_zone_offset(TimeScanner& text) {
-  if (!text.take("-")) text.take("+");
-  if (text.number(1, 2).value_or(INT64_MAX) > 24) return false;
-  while (text.take(":")) {
-    if (!text.number(1, 2)) return false;
-  }
-  return true;
-}
-
-// Accepts "utc0" and "cet-1cest,m3.5.0,m10.5.0/3". The dates after the comma are not checked.
+// Accepts "utc0" and "<+03>-3". What follows the first offset is not checked.
 bool is_posix_rule(std::string_view rule) {
-  TimeScanner text(rule);
-  if (!take_zone_name(text) || !take_zone_offset(text)) return false;
-  if (take_zone_name(text)) take_zone_offset(text);
-  return text.rest().empty() || text.take(",");
+  const size_t name_bytes = rule.starts_with('<') ? rule.find('>') + 1 : rule.find_first_not_of(kLowerLetters);
+  if (name_bytes < 3 || name_bytes >= rule.size()) return false;
+  rule.remove_prefix(name_bytes + (rule[name_bytes] == '+' ? 1 : 0));
+  int hours = 0;
+  return std::from_chars(rule.data(), rule.data() + rule.size(), hours).ec == std::errc() && std::abs(hours) <= 24;
 }
 
-// Rewrites a date with a month's name, such as "tue, 29 dec 2026 20:35:16 +0000" or "tue dec 29 20:35:16 utc 2026", to
-// begin with 2026-12-29, and likewise "tue 2026-12-29". Any other text is returned unchanged.
-std::string with_numeric_date(const std::string& text) {
-  constexpr std::array<std::string_view, 12> kMonths = {"jan", "feb", "mar", "apr", "may", "jun",
-                                                        "jul", "aug", "sep", "oct", "nov", "dec"};
-  constexpr std::array<std::string_view, 7> kWeekdays = {"mon", "tue", "wed", "thu", "fri", "sat", "sun"};
-  std::string year;
-  std::string day;
-  std::string time;
-  ptrdiff_t month = 0;
-  std::istringstream words(text);
-  for (std::string word; words >> word;) {
-    if (word.ends_with(',')) word.pop_back();
-    const bool is_number = word.find_first_not_of("0123456789") == std::string::npos;
-    if (month == 0 && std::ranges::count(kMonths, word) > 0) {
-      month = std::ranges::find(kMonths, word) - kMonths.begin() + 1;
-    } else if (is_number && word.size() == 4 && year.empty()) {
-      year = word;
-    } else if (is_number && word.size() <= 2 && day.empty()) {
-      day = word;
-    } else if (std::ranges::count(kWeekdays, word) == 0) {
-      time += " " + word;
+// Removes what says nothing more about the instant: a remark in brackets, Go's monotonic clock, and punctuation.
+std::string without_decoration(const std::string& lower) {
+  const std::string text = lower.substr(0, std::min(lower.find(" ("), lower.find(" m=")));
+  return std::string(trimmed(absl::StrReplaceAll(text, {{"\u00a0", " "},
+                                                        {"\u202f", " "},
+                                                        {", ", " "},
+                                                        {",", "."},
+                                                        {"a.m.", "am"},
+                                                        {"p.m.", "pm"},
+                                                        {"a. m.", "am"},
+                                                        {"p. m.", "pm"}})));
+}
+
+// `date` prints the zone before the year, and the zone must be last here.
+std::string with_trailing_year_first(const std::string& text) {
+  std::vector<std::string> words = absl::StrSplit(text, ' ', absl::SkipEmpty());
+  const auto time = std::ranges::find_if(words, [](const std::string& word) { return word.contains(':'); });
+  const auto year =
+      std::find_if(time, words.end(), [](const std::string& word) { return word.size() == 4 && is_number(word); });
+  if (year != words.end()) std::rotate(words.begin(), year, year + 1);
+  return fmt::format("{}", fmt::join(words, " "));
+}
+
+struct TimeFormat {
+  std::string pattern;
+  bool has_day = true;
+  int64_t length_ms = 0;    // of its last unit; zero without a time of day
+  std::string_view zone{};  // what is meant if the text names none
+};
+
+// A blank in a pattern also matches none.
+std::vector<TimeFormat> time_formats() {
+  constexpr std::string_view kDays[] = {"",
+                                        "%E4Y-%m-%d",
+                                        "%E4Y-%m-%dt",
+                                        "%a %E4Y-%m-%d",  // Conclave
+                                        "%E4Y %a %b %d",
+                                        "%E4Y %a %d %b",
+                                        "%a %d %b %E4Y",  // date
+                                        "%a %b %d %E4Y",
+                                        "%b %d %E4Y",
+                                        "%d %b %E4Y",
+                                        "%d.%m.%E4Y",
+                                        "%m/%d/%E4Y",
+                                        "%d/%m/%E4Y",   // browsers
+                                        "%E4Y/%m/%d"};  // Go's log
+  constexpr std::pair<std::string_view, int64_t> kTimes[] = {
+      {"%H:%M", 60'000},    {"%H:%M:%S", 1000},    {"%H:%M:%E*S", 1},    {"%I %p", 60'000},
+      {"%I:%M %p", 60'000}, {"%I:%M:%S %p", 1000}, {"%I:%M:%E*S %p", 1}, {"", 0}};
+  // These are in the names of backups and of debug bundles.
+  std::vector<TimeFormat> formats = {{"%E4Y%m%dt%H%M%S", true, 1000}, {"%E4Y%m%d-%H%M%S", true, 1000, "utc"}};
+  for (const std::string_view day : kDays) {
+    for (const auto& [time, length_ms] : kTimes) {
+      if (!day.empty() || !time.empty()) formats.push_back({fmt::format("{} {}", day, time), !day.empty(), length_ms});
     }
   }
-  if (month != 0) return fmt::format("{}-{}-{}{}", year, month, day, time);
-  // A weekday is dropped only before a date, since "mon 03:00" must not be taken for today.
-  TimeScanner rest(time);
-  return year.empty() && day.empty() && rest.take(" ") && rest.number(4, 4) && rest.take("-") ? time : text;
+  return formats;
 }
 
-// Rewrites the times in the names of backups and of debug bundles, 20270131t030000z and 20270131-030000, which are in
-// UTC.
-std::string with_separators(const std::string& text) {
-  TimeScanner rest(text);
-  const std::optional<int64_t> date = rest.number(8, 8);
-  const bool is_of_backup = rest.take("t");
-  const std::optional<int64_t> time = is_of_backup || rest.take("-") ? rest.number(6, 6) : std::nullopt;
-  if (!date || !time) return text;
-  return fmt::format("{:04}-{}-{} {}:{:02}:{:02}{}{}", *date / 10'000, *date / 100 % 100, *date % 100, *time / 10'000,
-                     *time / 100 % 100, *time % 100, is_of_backup ? "" : "z", rest.rest());
-}
+// What a calendar and a clock show.
+struct ShownTime {
+  int64_t ms = 0;  // since 1970, or since midnight if it has no day
+  bool has_day = false;
+  int64_t length_ms = 0;
+  std::string zone;
+};
 
-// Removes what says nothing more about the instant: the note of a schedule's run, as in "cest (02:30 does not exist)",
-// a browser's or Go's name of the zone behind an offset, and Go's monotonic clock, as in "+0100 cet m=+0.5".
-std::string without_remarks(std::string text) {
-  for (const std::string_view space : {"\u00a0", "\u202f"}) {
-    for (size_t at = text.find(space); at != std::string::npos; at = text.find(space))
-      text.replace(at, space.size(), " ");
-  }
-  if (const size_t note = text.find(" (");
-      note != std::string::npos && TimeScanner(std::string_view(text).substr(note + 2)).number(2, 2))
-    text.erase(note);
-  const size_t sign = text.find_first_of("+-", text.find(':'));
-  if (sign == std::string::npos || text.contains("..")) return text;
-  TimeScanner rest(std::string_view(text).substr(sign + 1));
-  // A year may follow the offset too.
-  if (rest.number(4, 4) && rest.take(" ") && !rest.number(1, 1)) text.erase(sign + 5);
-  return text;
-}
-
-// Rewrites 2026/12/29 of Go's log, and a browser's 12/29/2026, 29/12/2026 or 29.12.2026, as 2026-12-29.
-Result<std::string> with_year_first(std::string_view typed, const std::string& text) {
-  TimeScanner rest(text);
-  rest.skip_spaces();
-  const std::optional<int64_t> first = rest.number(1, 4);
-  const std::string_view mark = rest.rest().starts_with('.') ? "." : "/";
-  const std::optional<int64_t> second = rest.take(mark) ? rest.number(1, 2) : std::nullopt;
-  const std::optional<int64_t> third = rest.take(mark) ? rest.number(1, 4) : std::nullopt;
-  if (!first || !second || !third) return text;
-  rest.take(",");
-  if (*first > 31) return fmt::format("{}-{}-{}{}", *first, *second, *third, rest.rest());
-  if (mark == "." || *first > 12) return fmt::format("{}-{}-{}{}", *third, *second, *first, rest.rest());
-  if (*second > 12 || first == second) return fmt::format("{}-{}-{}{}", *third, *first, *second, rest.rest());
-  return fail(ErrorCode::kInvalidArgument,
-              "the date of '{0}' is ambiguous: write {1}-{2:02}-{3:02} or {1}-{3:02}-{2:02}", typed, *third, *first,
-              *second);
-}
-
-// Returns the days since 1970.
-std::optional<int64_t> take_date(TimeScanner& text) {
-  TimeScanner ahead = text;
-  const auto year = ahead.number(4, 4);
-  const auto month = ahead.take("-") ? ahead.number(1, 2) : std::nullopt;
-  const auto day = ahead.take("-") ? ahead.number(1, 2) : std::nullopt;
-  if (!year || !month || !day) return std::nullopt;
-  const std::chrono::year_month_day date(std::chrono::year(static_cast<int>(*year)),
-                                         std::chrono::month(static_cast<unsigned>(*month)),
-                                         std::chrono::day(static_cast<unsigned>(*day)));
-  if (!date.ok()) return std::nullopt;
-  text = ahead;
-  return std::chrono::sys_days(date).time_since_epoch().count();
-}
-
-// Returns the milliseconds since midnight.
-std::optional<TypedTime> take_time_of_day(TimeScanner& text) {
-  std::optional<int64_t> hour = text.number(1, 2);
-  const bool has_minute = text.take(":");
-  const std::optional<int64_t> minute = has_minute ? text.number(2, 2) : 0;
-  const bool has_second = text.take(":");
-  const std::optional<int64_t> second = has_second ? text.number(2, 2) : 0;
-  if (!hour || !minute || !second || *minute > 59 || *second > 59) return std::nullopt;
-  int64_t length_ms = has_second ? 1000 : 60'000;
-  int64_t fraction_ms = 0;
-  if (has_second && (text.take(".") || text.take(","))) {
-    while (const std::optional<int64_t> digit = text.number(1, 1)) {
-      if (length_ms == 1) continue;
-      length_ms /= 10;
-      fraction_ms += *digit * length_ms;
+// Reads the longest beginning that has a known format. The rest is the zone. There are two results if the day and the
+// month can be swapped.
+std::vector<ShownTime> read_shown_time(const std::string& text) {
+  static const std::vector<TimeFormat> kFormats = time_formats();
+  std::vector<ShownTime> found;
+  // Abseil would read 3:4 as 03:04, and "infinite-future" in any format.
+  const size_t colon = text.find(':');
+  if (text.contains("infinite") || (colon != std::string::npos && !is_number((text + "  ").substr(colon + 1, 2))))
+    return found;
+  for (size_t end = std::min(text.size(), kShownTimeBytesMax); end > 0 && found.empty(); --end) {
+    const std::string_view around = std::string_view(text).substr(end - 1, 2);
+    if (around.size() == 2 && (is_number(around) || around.find_first_not_of(kLowerLetters) == std::string_view::npos))
+      continue;
+    const std::string_view zone = trimmed(std::string_view(text).substr(end));
+    for (const TimeFormat& format : kFormats) {
+      absl::Time time;
+      if (!absl::ParseTime(format.pattern, text.substr(0, end), &time, nullptr)) continue;
+      const int64_t ms = absl::ToUnixMillis(time);
+      if (std::ranges::count(found, ms, &ShownTime::ms) == 0)
+        found.push_back({ms, format.has_day, format.length_ms, std::string(zone.empty() ? format.zone : zone)});
     }
   }
-  text.skip_spaces();
-  if (const bool is_afternoon = text.take("pm") || text.take("p.m") || text.take("p. m");
-      is_afternoon || text.take("a.m") || text.take("a. m") ||
-      (!text.rest().starts_with("america/") && text.take("am"))) {
-    text.take(".");
-    if (*hour == 0 || *hour > 12) return std::nullopt;
-    hour = *hour % 12 + (is_afternoon ? 12 : 0);
-  } else if (!has_minute || *hour > 23) {
-    return std::nullopt;
-  }
-  const int64_t first_ms = ((*hour * 60 + *minute) * 60 + *second) * 1000 + fraction_ms;
-  return TypedTime{first_ms, first_ms + length_ms - 1};
+  return found;
 }
 
-// Returns the milliseconds ahead of UTC, if `zone` is nothing but an offset.
+// Returns the milliseconds ahead of UTC, if `zone` is an offset. Go adds an abbreviation, which says nothing more.
 std::optional<int64_t> parse_offset(std::string_view zone) {
-  TimeScanner text(zone);
-  const bool is_utc = text.take("z") || text.take("utc") || text.take("gmt");
-  if (is_utc && text.rest().empty()) return 0;
-  const bool is_west = text.take("-");
-  const std::optional<int64_t> hours = is_west || text.take("+") ? text.number(1, 2) : std::nullopt;
-  const std::optional<int64_t> minutes = text.take(":") || !text.rest().empty() ? text.number(2, 2) : 0;
-  if (!hours || !minutes || *hours > 14 || *minutes > 59 || !text.rest().empty()) return std::nullopt;
-  return (is_west ? -1 : 1) * (*hours * 60 + *minutes) * 60'000;
+  if (zone == "utc" || zone == "gmt") return 0;
+  if (zone.starts_with("utc") || zone.starts_with("gmt")) zone.remove_prefix(3);
+  std::string offset(zone.substr(0, zone.find(' ')));
+  if (offset.size() == 2 || offset.find(':') == 2) offset.insert(1, "0");
+  absl::Time epoch;
+  if (offset.empty() || !absl::ParseTime("%Ez", offset, &epoch, nullptr)) return std::nullopt;
+  return -absl::ToUnixMillis(epoch);
 }
 
 // Returns the instants at which the zone's clocks show `shown_ms`: one, or none or two around a change of the clocks.
@@ -291,32 +225,36 @@ std::unexpected<Error> not_a_time(std::string_view typed) {
       typed);
 }
 
-Result<TypedTime> parse_day_and_time(std::string_view typed, TimeScanner text, int64_t now_ms) {
-  const bool is_yesterday = text.take("yesterday");
-  const bool is_relative = is_yesterday || text.take("today");
-  const std::optional<int64_t> date = is_relative ? std::nullopt : take_date(text);
-  if (date) text.take("t");
-  text.skip_spaces();
-  const auto day_at = [&](int64_t offset_ms) {
-    return date.value_or((now_ms + offset_ms) / kDayMs - (is_yesterday ? 1 : 0));
+Result<TypedTime> parse_day_and_time(std::string_view typed, std::string_view text, int64_t now_ms) {
+  const bool is_yesterday = text.starts_with("yesterday");
+  const bool is_relative = is_yesterday || text.starts_with("today");
+  if (is_relative) text.remove_prefix(text.find("day") + 3);
+  const std::vector<ShownTime> found = is_relative && text.empty()
+                                           ? std::vector<ShownTime>(1)
+                                           : read_shown_time(with_trailing_year_first(std::string(text)));
+  if (found.size() == 2) {
+    return fail(ErrorCode::kInvalidArgument, "the date of '{}' is ambiguous: write {:.10} or {:.10}", typed,
+                format_to_second(found[0].ms), format_to_second(found[1].ms));
+  }
+  if (found.empty() || (is_relative && found[0].has_day)) return not_a_time(typed);
+  const ShownTime& shown = found[0];
+  const auto on_its_day = [&](int64_t offset_ms) {
+    return shown.ms + (shown.has_day ? 0 : ((now_ms + offset_ms) / kDayMs - (is_yesterday ? 1 : 0)) * kDayMs);
   };
-  if (text.rest().empty() && (date || is_relative)) {
-    const int64_t day = day_at(local_offset_ms(now_ms));
+  if (shown.length_ms == 0) {
+    if (!shown.zone.empty()) return not_a_time(typed);
+    const int64_t day = on_its_day(local_offset_ms(now_ms)) / kDayMs;
     return TypedTime{start_of_local_day(day), start_of_local_day(day + 1) - 1};
   }
-  const std::optional<TypedTime> time = take_time_of_day(text);
-  if (!time) return not_a_time(typed);
-  text.skip_spaces();
-  const auto shown_at = [&, first_ms = time->first_ms](int64_t present_offset_ms) {
-    const int64_t shown_ms = day_at(present_offset_ms) * kDayMs + first_ms;
-    return !date && !is_relative && shown_ms > now_ms + present_offset_ms ? shown_ms - kDayMs : shown_ms;
+  const auto shown_at = [&](int64_t present_offset_ms) {
+    const int64_t shown_ms = on_its_day(present_offset_ms);
+    return !shown.has_day && !is_relative && shown_ms > now_ms + present_offset_ms ? shown_ms - kDayMs : shown_ms;
   };
-  const auto from = [length_ms = time->last_ms - time->first_ms](int64_t ms) { return TypedTime{ms, ms + length_ms}; };
-  if (const std::optional<int64_t> offset_ms = parse_offset(text.rest()))
-    return from(shown_at(*offset_ms) - *offset_ms);
-  const std::optional<calendar::TimeZone> named = zone_named(text.rest());
+  const auto from = [&shown](int64_t ms) { return TypedTime{ms, ms + shown.length_ms - 1}; };
+  if (const std::optional<int64_t> offset_ms = parse_offset(shown.zone)) return from(shown_at(*offset_ms) - *offset_ms);
+  const std::optional<calendar::TimeZone> named = zone_named(shown.zone);
   const std::optional<calendar::TimeZone> zone = named ? named : compiled_local_zone();
-  const std::string_view abbreviation = named ? "" : text.rest();
+  const std::string_view abbreviation = named ? std::string_view() : shown.zone;
   const int64_t shown_ms = shown_at(read_zone(zone, now_ms).offset_ms);
   const std::set<int64_t> instants = instants_showing(zone, shown_ms, abbreviation);
   if (instants.size() == 1) return from(*instants.begin());
@@ -333,15 +271,13 @@ Result<TypedTime> parse_day_and_time(std::string_view typed, TimeScanner text, i
 Result<TypedTime> parse_span(std::string_view typed, const std::string& first, const std::string& last,
                              int64_t now_ms) {
   const auto zone_in = [](const std::string& end) {
-    std::string rest = end.substr(std::min(end.find(' ', end.find(':')), end.size()));
-    for (const std::string_view half_day : {" am", " pm", " a.m.", " p.m."}) {
-      if ((rest + ' ').starts_with(std::string(half_day) + ' ')) return rest.substr(half_day.size());
-    }
-    return rest;
+    const size_t day = end.find("day");
+    const std::vector<ShownTime> found = read_shown_time(day == std::string::npos ? end : end.substr(day + 3));
+    return found.empty() ? "" : found[0].zone;
   };
-  const std::string with_zone = zone_in(first).empty() ? first + zone_in(last) : first;
-  ASSIGN_OR_RETURN(const TypedTime from, parse_day_and_time(typed, TimeScanner(with_zone), now_ms));
-  ASSIGN_OR_RETURN(const TypedTime to, parse_day_and_time(typed, TimeScanner(last), now_ms));
+  const std::string with_zone = zone_in(first).empty() ? first + ' ' + zone_in(last) : first;
+  ASSIGN_OR_RETURN(const TypedTime from, parse_day_and_time(typed, trimmed(with_zone), now_ms));
+  ASSIGN_OR_RETURN(const TypedTime to, parse_day_and_time(typed, trimmed(last), now_ms));
   if (to.last_ms < from.first_ms) return not_a_time(typed);
   return TypedTime{from.first_ms, to.last_ms};
 }
@@ -363,29 +299,18 @@ Result<TypedTime> parse_time(std::string_view typed, int64_t now_ms) {
   if (const Result<void> zone = check_local_zone(); !zone) return std::unexpected(zone.error());
   // History prints this if it knows only the later end of a time.
   if (typed.starts_with("before ")) typed.remove_prefix(typed.find(' ') + 1);
-  ASSIGN_OR_RETURN(std::string lower, with_year_first(typed, without_remarks(in_lower_case(typed))));
-  lower = with_separators(with_numeric_date(lower));
-  lower.erase(lower.find_last_not_of(' ') + 1);
-  TimeScanner text(lower);
-  text.skip_spaces();
-  if (text.rest() == "now") return TypedTime{now_ms, now_ms};
-  if (size_t dots = text.rest().find(".."); dots != std::string_view::npos) {
-    // The first of three dots may be that of "a.m.".
-    if (text.rest().contains("m...")) ++dots;
-    return parse_span(typed, std::string(text.rest().substr(0, dots)), std::string(text.rest().substr(dots + 2)),
-                      now_ms);
+  const std::string text = without_decoration(in_lower_case(typed));
+  if (text == "now") return TypedTime{now_ms, now_ms};
+  if (const size_t dots = text.find(".."); dots != std::string::npos)
+    return parse_span(typed, text.substr(0, dots), text.substr(dots + 2), now_ms);
+  if (const std::string digits = text.substr(text.starts_with('@') ? 1 : 0); is_number(digits)) {
+    // The fields of JSON that end with _ms have 13 digits.
+    if (digits.size() == 13) return TypedTime{std::stoll(digits), std::stoll(digits)};
+    if (text.starts_with('@') && digits.size() <= 11)
+      return TypedTime{std::stoll(digits) * 1000, std::stoll(digits) * 1000 + 999};
   }
-  // The fields of JSON that end with _ms have 13 digits.
-  if (TimeScanner digits = text; digits.rest().size() == (digits.rest().starts_with('@') ? 14U : 13U)) {
-    digits.take("@");
-    if (const std::optional<int64_t> ms = digits.number(13, 13)) return TypedTime{*ms, *ms};
-  }
-  if (text.take("@")) {
-    const std::optional<int64_t> seconds = text.number(1, 11);
-    if (!seconds || !text.rest().empty()) return not_a_time(typed);
-    return TypedTime{*seconds * 1000, *seconds * 1000 + 999};
-  }
-  std::string_view ago = text.rest();
+  // A comma in a duration is ambiguous, so it must not have become a point.
+  std::string_view ago = typed.contains(',') ? std::string_view() : text;
   if (ago.starts_with('-')) ago.remove_prefix(1);
   if (ago.ends_with(" ago")) ago.remove_suffix(4);
   if (const Result<Duration> duration = parse_duration(ago)) {

@@ -93,6 +93,20 @@ TEST_F(TypedTimes, MayBeAnyThatWePrint) {
   EXPECT_EQ(read("1792929600250"), "2026-10-25T12:00:00.250Z +1");
 }
 
+TEST_F(TypedTimes, MayBeAnyThatTheManualNames) {
+  EXPECT_EQ(read("1h"), "2026-10-25T11:00:00.000Z +1");
+  EXPECT_EQ(read("yesterday"), "2026-10-23T22:00:00.000Z +86400000");
+  EXPECT_EQ(read("yesterday 23:30"), "2026-10-24T21:30:00.000Z +60000");
+  EXPECT_EQ(read("today 23:30"), "2026-10-25T22:30:00.000Z +60000");
+  EXPECT_EQ(read("03:58:11..04:04:40"), "2026-10-25T02:58:11.000Z +390000");
+  EXPECT_EQ(read("yesterday 03:00..yesterday 04:00 UTC"), "2026-10-24T03:00:00.000Z +3660000");
+  for (const char* zone : {"+02:00", "+0200", "+02", "GMT+2", "Europe/Berlin", "CEST", "SAST"})
+    EXPECT_EQ(read(fmt::format("2026-10-15 20:35 {}", zone)), "2026-10-15T18:35:00.000Z +60000") << zone;
+  EXPECT_EQ(read("2026-10-15 3:35 America/Chicago"), "2026-10-15T08:35:00.000Z +60000");
+  EXPECT_EQ(read("2026-10-15 18:35:16.246621758 +0000 UTC m=+0.000012"), "2026-10-15T18:35:16.246Z +1");
+  EXPECT_EQ(read("Thu 15 Oct 2026 08:35:16 PM CEST"), "2026-10-15T18:35:16.000Z +1000");
+}
+
 TEST_F(TypedTimes, NeedAKnownZone) {
   for (const char* zone : {"", "UTC", ":Etc/UTC", "UTC0", "CET-1CEST", "<+0530>-5:30", "EST5EDT4,M3.2.0,M11.1.0"}) {
     set_zone(zone);
@@ -110,8 +124,8 @@ TEST_F(TypedTimes, AreNeverGuessed) {
   for (const char* typed : {"03:00 PST", "03:00 CST", "2026-07-01 03:00 IST"})
     EXPECT_TRUE(read(typed).contains("is ambiguous")) << read(typed);
   EXPECT_TRUE(read("03:00 XYZ").contains("does not end with a known zone"));
-  for (const char* typed :
-       {"", "3", "24:00", "3:0", "13pm", "2026-02-30", "10/25", "@", "soon", "mon 03:00", "..", "04:00..03:00"}) {
+  for (const char* typed : {"", "3", "24:00", "3:0", "13pm", "2026-02-30", "10/25", "@", "soon", "mon 03:00", "..",
+                            "04:00..03:00", "1,5h", "infinite-future", "10/5/26", "today 2026-10-15"}) {
     EXPECT_TRUE(read(typed).contains("is not a time")) << typed << ": " << read(typed);
   }
 }
