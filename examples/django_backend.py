@@ -143,8 +143,6 @@ class Backend(BaseTaskBackend):
                 try:
                     return self._look_up(self.prefix + queue, result_id)
                 except conclave.Rejected as error:
-                    if error.reason == "NOT_YET":
-                        raise NotImplementedError(f"the cluster keeps no results yet: {error}") from None
                     if error.reason != "NO_TASK":
                         raise
         raise TaskResultDoesNotExist(result_id)

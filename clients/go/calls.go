@@ -130,7 +130,7 @@ func (c *Client) call(ctx context.Context, path string, kind effect, request, an
 	if c.cluster.Context().Err() != nil {
 		return closedError()
 	}
-	return onceSupported(ctx, func() error { return c.caller.call(ctx, path, kind, request, answer) })
+	return c.caller.call(ctx, path, kind, request, answer)
 }
 
 // ask calls a method of Conclave's own API. The request's strings are names.

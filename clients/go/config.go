@@ -48,7 +48,7 @@ type Config struct {
 	// before and is then refused waits for it to change. CONCLAVE_PASSWORD_FILE.
 	PasswordFile string
 	// InjectHeaders adds headers to the tasks of each enqueue, such as the trace in its ctx. A task's own headers win. If it
-	// panics or exceeds their 2 KiB, and below feature level 12, the tasks go without what it adds.
+	// panics or exceeds their 2 KiB, the tasks go without what it adds.
 	InjectHeaders func(ctx context.Context, headers map[string]string)
 }
 

@@ -19,7 +19,6 @@ type NewTask struct {
 	Prefix string        // such as "acme:", for a queue with a limit per key
 	Delay  time.Duration // The task is not handed out before this has passed.
 	// Headers follow the task through its retries and to the dead letters. Names and values together have at most 2 KiB.
-	// They need feature level 12.
 	Headers map[string]string
 }
 
@@ -90,7 +89,7 @@ func (s Store) EnqueueMany(ctx context.Context, queue string, tasks []NewTask, g
 	if s.client == nil {
 		return nil, noClient()
 	}
-	injected, hasOwnHeaders := s.client.hook.headers(ctx), false
+	injected := s.client.hook.headers(ctx)
 	results, listed, stem := make([]Enqueued, len(tasks)), make([]wire.NewTask, len(tasks)), randomStem()
 	for i, task := range tasks {
 		if task.Name == "" {
@@ -100,34 +99,17 @@ func (s Store) EnqueueMany(ctx context.Context, queue string, tasks []NewTask, g
 		// An enqueue with an unknown outcome goes on after this call has returned.
 		listed[i] = wire.NewTask{Task: task.Name, Payload: bytes.Clone(task.Value), DelayMs: wire.Uint(wire.Milliseconds(task.Delay)),
 			Headers: wireHeaders(s.client.hook.merge(injected, task.Headers))}
-		hasOwnHeaders = hasOwnHeaders || len(task.Headers) > 0
 	}
-	// Older servers know only the first form.
-	plain := &wire.Enqueue{Queue: queue, Task: listed[0].Task, Payload: listed[0].Payload, DelayMs: listed[0].DelayMs}
-	canBePlain := len(tasks) == 1 && options == (enqueueOptions{}) && s.guard == nil && !hasOwnHeaders
-	kind, body := "enqueue", any(plain)
-	if !canBePlain || len(listed[0].Headers) > 0 {
+	var kind string
+	var body any
+	// A random name rules out the options.
+	if first := listed[0]; len(tasks) == 1 && tasks[0].Name == "" && s.guard == nil && len(first.Headers) == 0 {
+		kind, body = "enqueue", mergeable{&wire.Enqueue{Queue: queue, Task: first.Task, Payload: first.Payload, DelayMs: first.DelayMs}}
+	} else {
 		kind, body = "enqueue_many", &wire.EnqueueMany{Queue: queue, Tasks: listed, IfAbsent: options.ifAbsent,
 			UniqueForMs: wire.Uint(wire.Milliseconds(options.uniqueFor)), Guards: s.guard.keyGuards()}
-	} else if tasks[0].Name == "" {
-		body = mergeable{plain}
 	}
-	if hasOwnHeaders {
-		// An older cluster drops the headers of enqueue_many, which is right only for those of the hook.
-		kind = "enqueue_with_headers"
-	}
-
-	var answer wire.Answer
-	err := onceSupported(ctx, func() (err error) {
-		answer, err = s.client.performOnAnySession(ctx, kind, body)
-		// A cluster that is too old for enqueue_many gets the task without the hook's headers. On the stream, an older server takes
-		// an unknown operation for an invalid one.
-		if canBePlain && kind != "enqueue" && errors.Is(err, ErrRejected) && (Reason(err) == "NOT_YET" || Reason(err) == "INVALID_REQUEST") {
-			kind, body = "enqueue", plain
-			answer, err = s.client.performOnAnySession(ctx, kind, body)
-		}
-		return err
-	})
+	answer, err := s.client.performOnAnySession(ctx, kind, body)
 	if Reason(err) == "GUARD_FAILED" && errors.Is(err, ErrRejected) && s.guard != nil {
 		return nil, s.guard.refusal()
 	} else if err != nil {

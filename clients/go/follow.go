@@ -86,7 +86,7 @@ func follow[Message any](ctx context.Context, c *Client, f feed[Message]) error 
 		case refusal != nil && !refusal.IsServerTrouble() && !c.cluster.WaitsOut(refusal.Reason):
 			return newError(ErrRejected, refusal.Reason, "%v", err)
 		case err == errQuiet && hasBegun:
-			// The connection is dead, or the server is too old for heartbeats. Resuming elsewhere is cheap, and right in both cases.
+			// The connection is dead, or a proxy holds the heartbeats back. Resuming elsewhere is cheap, and right in both cases.
 			failover.Advance()
 		default:
 			transport.Sleep(ctx, failover.OnFailure(server, err))

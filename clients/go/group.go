@@ -41,7 +41,7 @@ func (c *Client) Join(ctx context.Context, group, member string, value []byte) (
 	m := &Membership{client: c, name: core.Name{Name: group, Member: member}, value: string(value), left: make(chan struct{})}
 	joining, cancel := c.untilClosed(ctx)
 	defer cancel()
-	if err := onceSupported(ctx, func() error { return m.join(joining, clock.Now()+c.cluster.Timeout, false) }); err != nil {
+	if err := m.join(joining, clock.Now()+c.cluster.Timeout, false); err != nil {
 		c.activities.Done()
 		return nil, err
 	}

@@ -73,26 +73,24 @@ type contest struct {
 }
 
 // win leaves no claim behind if it fails. Otherwise the Held takes over the caller's activity.
-func (c *Client) win(ctx context.Context, contest contest) (held *Held, err error) {
-	err = onceSupported(ctx, func() error {
-		for ctx.Err() == nil {
-			if c.closing.Err() != nil {
-				return closedError()
-			}
-			s := c.session(contest.turn.slot())
-			claim, result := s.claim(contest.Claim)
-			if held, err = s.awaitGrant(ctx, contest, claim, result); err == nil {
-				return nil
-			}
-			s.withdraw(claim)
-			// A claim that never had a place in the queue loses nothing by starting over with a new session.
-			if !s.hasEnded.Load() || claim.WasQueued || errors.Is(err, ErrRejected) || clock.Now() >= max(contest.Deadline, contest.AnswerBy) {
-				return err
-			}
+func (c *Client) win(ctx context.Context, contest contest) (*Held, error) {
+	for ctx.Err() == nil {
+		if c.closing.Err() != nil {
+			return nil, closedError()
 		}
-		return interruption(ctx, ErrNotApplied)
-	})
-	return held, err
+		s := c.session(contest.turn.slot())
+		claim, result := s.claim(contest.Claim)
+		held, err := s.awaitGrant(ctx, contest, claim, result)
+		if err == nil {
+			return held, nil
+		}
+		s.withdraw(claim)
+		// A claim that never had a place in the queue loses nothing by starting over with a new session.
+		if !s.hasEnded.Load() || claim.WasQueued || errors.Is(err, ErrRejected) || clock.Now() >= max(contest.Deadline, contest.AnswerBy) {
+			return nil, err
+		}
+	}
+	return nil, interruption(ctx, ErrNotApplied)
 }
 
 func (s *session) awaitGrant(ctx context.Context, contest contest, claim *core.Operation, result <-chan core.Ended) (held *Held, err error) {

@@ -141,16 +141,9 @@ func (p *poolRole) report(j *job, result outcome) (string, any) {
 	return kind, body
 }
 
-func (p *poolRole) insteadOf(any, core.Ended) (string, any) { return "", nil }
-
 func (p *poolRole) onListed(j *job, item wire.OwnedItem) {
-	known := j.item
-	if item.Revision <= known.Revision {
-		return
-	}
-	j.item = item
-	// If an older server has assigned the item, only the value shows whether a full list brings a change.
-	if known.Revision != 0 || item.Large || !bytes.Equal(item.Value, known.Value) {
+	if item.Revision > j.item.Revision {
+		j.item = item
 		j.shift.cluster.Go(func() { p.passOn(j, item) })
 	}
 }

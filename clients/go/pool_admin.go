@@ -43,7 +43,7 @@ type PoolDetails struct {
 	Late           []WorkerTrouble  // They were asked for items over a minute ago.
 	MovesPerMinute int              // zero if rebalancing is not paced
 	WeightedItems  int              // the number of items whose weight is not 1
-	Loads          map[string]int64 // by worker, the sum of the weights of its items; zero from servers without weights
+	Loads          map[string]int64 // by worker, the sum of the weights of its items
 }
 
 // WorkerTrouble names a worker that fails its items or tasks, or does not give items back.
@@ -190,10 +190,7 @@ func (c *Client) ItemWeights(ctx context.Context, pool string) (map[string]int, 
 		if err != nil {
 			return nil, err
 		}
-		// An older server lists all items.
-		if item.Weight > 1 {
-			weights[item.Item] = item.Weight
-		}
+		weights[item.Item] = item.Weight
 	}
 	return weights, nil
 }

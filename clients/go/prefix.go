@@ -43,7 +43,7 @@ func boundsOfPrefix(prefix string) (key, end []byte) {
 // [Client.WatchPrefix] can go on from there.
 func (c *Client) GetPrefix(ctx context.Context, prefix string) (keys []KeyValue, revision int64, err error) {
 	for range limits.PrefixReadsMax {
-		// Older servers give no reason, but only their code for "out of range".
+		// etcd's API gives no reason, but only its code for "out of range".
 		keys, revision, err = c.readPages(transport.WithClusterPin(ctx), prefix)
 		if reason := Reason(err); reason != "REVISION_COMPACTED" && reason != "GRPC_11" && reason != "PLACE_UNKNOWN" {
 			return keys, revision, err

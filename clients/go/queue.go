@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"sync"
 	"time"
 
 	"conclave.example/conclave/internal/clock"
-	"conclave.example/conclave/internal/core"
 	"conclave.example/conclave/internal/limits"
 	"conclave.example/conclave/internal/reasons"
 	"conclave.example/conclave/internal/wire"
@@ -52,7 +50,7 @@ func RetryAfter(delay time.Duration, err error) error {
 }
 
 // Postpone returns an error for a task's function that has the task run again after a delay of up to 30 days. That costs
-// no attempt, and is no failure. Below feature level 10 it counts as [RetryAfter].
+// no attempt, and is no failure.
 func Postpone(delay time.Duration) error {
 	return &verdict{cause: ErrPostponed, retryAfterMs: delayMs(delay), postpones: true}
 }
@@ -96,7 +94,6 @@ type queueRole struct {
 	atOnce     int
 	takesTurns bool // Otherwise the earlier queues have priority.
 
-	postponeWarning sync.Once
 }
 
 func (q *queueRole) consume(capacity int) *wire.Consume {
@@ -170,17 +167,4 @@ func (q *queueRole) report(j *job, result outcome) (string, any) {
 		body.WasRefused = true
 	}
 	return "failed", body
-}
-
-func (q *queueRole) insteadOf(refused any, refusal core.Ended) (string, any) {
-	p, postpones := refused.(*wire.Postpone)
-	// On the stream, an older server takes an unknown operation for an invalid one.
-	if !postpones || refusal.Reason != "NOT_YET" && refusal.Reason != "INVALID_REQUEST" {
-		return "", nil
-	}
-	q.postponeWarning.Do(func() {
-		q.worker.retries.logger.Warn("Conclave: the cluster cannot postpone a task, which needs feature level 10, so that costs an attempt",
-			"error", refusal.Message)
-	})
-	return "failed", &wire.Failed{Queue: p.Queue, Task: p.Task, Token: p.Token, Error: ErrPostponed.Error(), RetryAfterMs: &p.DelayMs}
 }

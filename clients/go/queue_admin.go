@@ -114,10 +114,6 @@ func (c *Client) sendSettings(ctx context.Context, method, queue string, s Queue
 	if err == nil {
 		err = c.ask(ctx, method, idempotent, wire.Fields{"name": queue, "settings": fields}, &answer)
 	}
-	if err == nil && s.keepsResults() && answer.Settings.KeepResult == nil {
-		err = newError(ErrRejected, "NOT_YET", "the server has ignored KeepResult, which needs feature level 12, and has accepted "+
-			"the other settings; upgrade all servers of the cluster")
-	}
 	return answer, err
 }
 

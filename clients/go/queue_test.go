@@ -17,10 +17,10 @@ import (
 	"conclave.example/conclave"
 )
 
-// postponeTwice returns the attempts that the function has seen, and how often the log mentions the matter.
-func postponeTwice(t *testing.T, config conclave.Config) string {
+func TestPostponingCostsNoAttempt(t *testing.T) {
 	var attempts []int
 	var log bytes.Buffer
+	config := server.Config()
 	config.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	client, begunAt := connectWith(t, config), time.Now()
 	must(client.Enqueue(ctx, nameOf(t), conclave.NewTask{}))
@@ -33,37 +33,19 @@ func postponeTwice(t *testing.T, config conclave.Config) string {
 	}, conclave.WorkOptions{}), nil)
 	equal(t, time.Since(begunAt) >= 200*time.Millisecond, true)
 	equal(t, client.Close(), nil)
-	return fmt.Sprint(attempts, strings.Count(log.String(), "cannot postpone")+strings.Count(log.String(), "was postponed"))
+	equal(t, fmt.Sprint(attempts), "[1 1 1]")
+	equal(t, strings.Contains(log.String(), "was postponed"), false)
 }
 
-func TestPostponingCostsNoAttempt(t *testing.T) {
-	equal(t, postponeTwice(t, server.Config()), "[1 1 1] 0")
-}
-
-// serverWithout stands for an older server, which lacks the route.
-func serverWithout(t *testing.T, path string) conclave.Config {
+func TestACallThatTheServerDoesNotKnowIsNotYet(t *testing.T) {
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server.Endpoint})
-	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != "POST" || r.URL.Path == "/v1/batch" || r.URL.Path == path {
-			http.NotFound(w, r)
-		} else {
-			proxy.ServeHTTP(w, r)
-		}
+	renaming := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.URL.Path = strings.Replace(r.URL.Path, "/queue/create", "/queue/lacking", 1)
+		proxy.ServeHTTP(w, r)
 	}))
-	t.Cleanup(older.Close)
-	return conclave.Config{Endpoints: []string{older.URL}, OnlyGivenEndpoints: true}
-}
-
-func TestPostponingIsARetryAtAnOlderServer(t *testing.T) {
-	equal(t, postponeTwice(t, serverWithout(t, "/v1/queue/postpone")), "[1 2 3] 1")
-}
-
-func TestTheHooksHeadersAreDroppedAtAServerWithoutEnqueueMany(t *testing.T) {
-	config := serverWithout(t, "/v1/queue/enqueue_many")
-	config.InjectHeaders = func(_ context.Context, headers map[string]string) { headers["trace"] = "1" }
-	client := connectWith(t, config)
-	name := must(client.Enqueue(ctx, nameOf(t), conclave.NewTask{})).Name
-	equal(t, len(must(client.TaskDetails(ctx, nameOf(t), name)).Headers), 0)
+	t.Cleanup(renaming.Close)
+	client := connectWith(t, conclave.Config{Endpoints: []string{renaming.URL}, OnlyGivenEndpoints: true})
+	fails(t, errorOf(client.CreateQueue(ctx, nameOf(t), conclave.QueueSettings{})), "NOT_YET", conclave.ErrRejected)
 }
 
 func TestAWriteWhoseOutcomeTheServerDoesNotKnowIsNotRejected(t *testing.T) {

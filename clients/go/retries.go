@@ -6,30 +6,12 @@ import (
 	"log/slog"
 	"time"
 
-	"conclave.example/conclave/internal/clock"
-	"conclave.example/conclave/internal/core"
 	"conclave.example/conclave/internal/reasons"
 	"conclave.example/conclave/internal/transport"
 )
 
-const (
-	// A long-running activity waits this long before it tries again.
-	restartDelay = 500 * time.Millisecond
-	// NOT_YET is retried for this long, because a new cluster takes a moment to raise its feature level.
-	featureLevelTimeout = 3 * time.Second
-)
-
-func onceSupported(ctx context.Context, attempt func() error) error {
-	for giveUpAt := clock.Never; ; {
-		err := attempt()
-		if Reason(err) != "NOT_YET" {
-			return err
-		}
-		if giveUpAt = min(giveUpAt, clock.Now()+featureLevelTimeout); clock.Now() >= giveUpAt || !transport.Sleep(ctx, core.RetryDelay) {
-			return err
-		}
-	}
-}
+// A long-running activity waits this long before it tries again.
+const restartDelay = 500 * time.Millisecond
 
 // isPermanent reports whether a long-running activity must end after the error.
 func (c *Client) isPermanent(err error) bool {

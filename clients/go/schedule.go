@@ -67,14 +67,8 @@ func (c *Client) DeclareSchedule(ctx context.Context, name string, s ScheduleSet
 		setDuration(fields, "start_within_ms", "StartWithin", &options.StartWithin, limits.LateMax)); err != nil {
 		return false, err
 	}
-	var answer struct {
-		Existed  bool
-		Schedule scheduleAnswer
-	}
+	var answer struct{ Existed bool }
 	err = c.ask(ctx, "schedule/create", idempotent, wire.Fields{"name": name, "settings": fields, "replace": options.Replace}, &answer)
-	if err == nil && options.StartWithin > 0 && answer.Schedule.Settings.StartWithin == 0 {
-		err = newError(ErrRejected, "NOT_YET", "the server is too old for StartWithin, and has stored the schedule without it")
-	}
 	return err == nil && !answer.Existed, err
 }
 

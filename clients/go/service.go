@@ -76,7 +76,7 @@ func (s *Service) Work(queue string, function func(context.Context, *Task) error
 	call := wrap(function, jobOfTask)
 	s.register(&s.functions, subject("queue", queue), part{run: func(r *serviceRun) error {
 		for _, name := range append([]string{queue}, options.Then...) {
-			if err := r.awaitDeclaration(subject("queue", name), func() error { return r.declarer().declareBareQueue(name) }); err != nil {
+			if err := r.awaitDeclaration(subject("queue", name), func() error { return r.declarer().declareQueue(name, QueueSettings{}) }); err != nil {
 				return err
 			}
 		}

@@ -60,8 +60,7 @@ func (r *serviceRun) declarer() declarer {
 	return declarer{r, func() *session { return r.client.session(0) }, repeatInterval}
 }
 
-// declareSettings has the servers apply what the code has changed. It reports false if they are too old for that, or the
-// pool is being deleted.
+// declareSettings has the servers apply what the code has changed. It reports false if the pool is being deleted.
 func (d declarer) declareSettings(kind, name string, settings wire.Fields) (isDeclared bool, err error) {
 	request, namesAny := settings, len(settings) > 0
 	if kind == "queue" {
@@ -70,7 +69,7 @@ func (d declarer) declareSettings(kind, name string, settings wire.Fields) (isDe
 	request["name"] = name
 	err = d.declare(d.active, name, func() error {
 		err := d.sendDeclaration(kind, request, namesAny, false)
-		if isDeclared = err == nil; Reason(err) == "NOT_YET" || Reason(err) == "POOL_DIFFERS" {
+		if isDeclared = err == nil; Reason(err) == "POOL_DIFFERS" {
 			return nil
 		}
 		return err
@@ -103,7 +102,6 @@ func (d declarer) sendDeclaration(kind string, request wire.Fields, namesAny, ag
 	var answer struct {
 		Others string `json:"other_settings"`
 	}
-	// Unlike ask, this does not wait for the feature level, which would delay each start on an older cluster.
 	err := c.caller.call(d.active, "/v1/"+kind+"/declare", idempotent, request, &answer)
 	if err == nil && !again && answer.Others != "" {
 		c.cluster.Logger.Warn("Conclave: the "+kind+" keeps settings that differ from the service's", "name", request["name"], "settings", answer.Others)
@@ -112,26 +110,19 @@ func (d declarer) sendDeclaration(kind string, request wire.Fields, namesAny, ag
 }
 
 func (d declarer) declareQueue(queue string, settings QueueSettings) error {
-	create := func(settings QueueSettings) error {
-		return d.tolerate(queue, d.declare(d.active, queue, func() error {
-			_, err := d.client.CreateQueue(d.active, queue, settings)
-			return err
-		}))
-	}
 	fields, err := settings.fields()
 	if err == nil && fields["paused"] == true {
 		// A declaration never pauses, but a new queue can begin paused.
-		err = create(QueueSettings{Paused: settings.Paused})
+		err = d.tolerate(queue, d.declare(d.active, queue, func() error {
+			_, err := d.client.CreateQueue(d.active, queue, QueueSettings{Paused: settings.Paused})
+			return err
+		}))
 	}
 	if err := firstError(err, checkNames(queue)); err != nil {
 		return err
 	}
-	if isDeclared, err := d.declareSettings("queue", queue, fields); isDeclared || err != nil {
-		return err
-	}
-	// A cluster that is too old for declarations keeps no results either, which must not keep the service from working.
-	settings.KeepResult = nil
-	return create(settings)
+	_, err = d.declareSettings("queue", queue, fields)
+	return err
 }
 
 func (d declarer) declarePool(pool string, shards int, settings PoolSettings) error {
@@ -147,26 +138,9 @@ func (d declarer) declarePool(pool string, shards int, settings PoolSettings) er
 		settings = PoolSettings{} // Only the shards are left to create.
 	}
 	return d.tolerate(pool, d.declare(d.active, pool, func() error {
-		_, objection := d.client.CreatePool(d.active, pool, shards, settings)
-		if Reason(objection) != "POOL_DIFFERS" {
-			return objection
-		}
-		// A tuned pool still gets its shards. Older servers compare all settings, so this names those that it has.
-		found, err := d.client.DescribePool(d.active, pool)
-		if err == nil {
-			_, err = d.client.CreatePool(d.active, pool, shards, PoolSettings{Delay: &found.Delay, Rejoin: &found.Rejoin})
-		}
-		return firstError(err, objection)
-	}))
-}
-
-// declareBareQueue is for a queue that has only a worker, which creates it on an older cluster.
-func (d declarer) declareBareQueue(queue string) error {
-	if err := checkNames(queue); err != nil {
+		_, err := d.client.CreatePool(d.active, pool, shards, settings)
 		return err
-	}
-	_, err := d.declareSettings("queue", queue, wire.Fields{})
-	return err
+	}))
 }
 
 func (r *serviceRun) keepSchedule(name, expression string, options CronOptions) error {

@@ -13,8 +13,6 @@ import (
 
 const (
 	defaultJobsAtOnce = 8
-	// Below feature level 12, a worker has at most this many queues.
-	queuesWithoutTurnsMax = 32
 	// With more jobs than this, their declarations are repeated less often, so the cost does not grow with their number.
 	repeatsPerIntervalMax = 20
 )
@@ -68,12 +66,7 @@ func (r *serviceRun) runJobs(jobs []registeredJob, atOnce int) error {
 		intervals := time.Duration((len(jobs) + repeatsPerIntervalMax - 1) / repeatsPerIntervalMax)
 		return declarer{r, func() *session { return w.currentShift().session }, intervals * repeatInterval}.declareJobs(jobs)
 	}
-	err := w.run(r.values, atOnce)
-	if Reason(err) == "INVALID_REQUEST" && len(jobs) > queuesWithoutTurnsMax {
-		return newError(ErrRejected, "NOT_YET", "a service with more than %d jobs needs feature level 12; upgrade all servers of the "+
-			"cluster: %s", queuesWithoutTurnsMax, asError(err).Message)
-	}
-	return err
+	return w.run(r.values, atOnce)
 }
 
 // declareJobs sends the first declaration alone, so that an outage is reported once. The others share a few requests.

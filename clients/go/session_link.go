@@ -3,7 +3,6 @@ package conclave
 import (
 	"context"
 	"math"
-	"sync"
 	"time"
 
 	"conclave.example/conclave/internal/clock"
@@ -84,8 +83,6 @@ type streamLink struct {
 	liveness streamLiveness
 	message  wire.SessionRequest
 	buffer   []byte
-	// These are the unanswered exchanges that the oldest servers do not know, by sequence number.
-	newer sync.Map
 }
 
 func (l *streamLink) hasToken() bool   { return l.stream.HasToken() }
@@ -119,19 +116,13 @@ func (l *streamLink) operate(request core.Request) {
 		l.session.operateInJSON(request)
 		return
 	}
-	switch body := request.Body.(type) {
-	case *wire.Cancel:
-		l.stream.Withdraw(uint64(body.Operation))
-	case *wire.EnqueueMany:
-		l.newer.Store(request.Sequence, l.session.exchangeOf(request))
+	if cancel, cancels := request.Body.(*wire.Cancel); cancels {
+		l.stream.Withdraw(uint64(cancel.Operation))
 	}
 	l.stream.Send(request.Sequence, frame, request.GivesBack())
 }
 
-func (l *streamLink) withdraw(sequence uint64) {
-	l.stream.Withdraw(sequence)
-	l.newer.Delete(sequence)
-}
+func (l *streamLink) withdraw(sequence uint64) { l.stream.Withdraw(sequence) }
 
 func isLargeEnqueue(request core.Request) bool {
 	size := 0
@@ -165,24 +156,8 @@ func (l *streamLink) receive(into []wire.SessionResponse) ([]wire.SessionRespons
 		if response.Error != nil && l.stream.NeedsLogin(response.Error.Reason) {
 			return nil, &transport.NoAnswer{Message: response.Error.Message}
 		}
-		if l.asksAgainInJSON(response) {
-			into = into[:len(into)-1]
-		}
 	}
 	return into, nil
-}
-
-// asksAgainInJSON tells an invalid request from a server that is too old for it, which look the same on the stream.
-func (l *streamLink) asksAgainInJSON(response *wire.SessionResponse) bool {
-	if response.Enqueued == nil && response.Error == nil {
-		return false
-	}
-	e, isNewer := l.newer.LoadAndDelete(uint64(response.Sequence))
-	if !isNewer || response.Error == nil || response.Error.Reason != "INVALID_REQUEST" {
-		return false
-	}
-	e.(*exchange).operate()
-	return true
 }
 
 // ---- The fall-back: a stream of events in JSON, and a call for each operation ----

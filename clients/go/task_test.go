@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -109,12 +107,4 @@ func TestAWaitForAResultEndsWithItsContextOrItsClient(t *testing.T) {
 	equal(t, errors.Is(err, context.DeadlineExceeded) && errors.Is(err, conclave.ErrNotApplied), true)
 	equal(t, client.Close(), nil)
 	fails(t, <-forEver, "CLIENT_CLOSED", conclave.ErrRejected)
-}
-
-func TestAServerThatIgnoresKeepResultIsReported(t *testing.T) {
-	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"settings": {"attempts": 10}}`) }))
-	defer old.Close()
-	client := connectWith(t, conclave.Config{Endpoints: []string{old.URL}, IgnoreEnvironment: true})
-	fails(t, errorOf(client.CreateQueue(ctx, "queue", keepResult)), "NOT_YET", conclave.ErrRejected)
-	fails(t, errorOf(client.UpdateQueue(ctx, "queue", keepResult)), "NOT_YET", conclave.ErrRejected)
 }

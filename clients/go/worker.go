@@ -33,8 +33,6 @@ type role interface {
 	onListed(j *job, item wire.OwnedItem)
 	// report returns the operation that ends a job.
 	report(j *job, result outcome) (kind string, body any)
-	// insteadOf returns what must be sent in place of a report that the cluster has refused, or a nil body.
-	insteadOf(refused any, refusal core.Ended) (kind string, body any)
 }
 
 // A worker runs the application's function for the items of a pool or the tasks of queues.
@@ -84,7 +82,6 @@ type job struct {
 	grant       *Grant // once the work has started
 	isCalledOff bool
 	newValues   chan []byte // see valuesOf
-	reportLimit *time.Timer // ends the job if its report gets no answer
 }
 
 func (j *job) key() string { return j.ownedKey[len(ownedPrefix):] }
@@ -234,24 +231,16 @@ func (w *worker) send(j *job, kind string, body any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.jobs, j.Assignment)
-	if j.reportLimit == nil {
-		j.reportLimit = time.AfterFunc(s.cluster.Timeout, func() { w.end(j) })
-	}
+	reportLimit := time.AfterFunc(s.cluster.Timeout, func() { w.end(j) })
 	s.results[s.core.Submit(kind, body)] = func(ended core.Ended) {
 		// After any other outcome the event stream reports a loss, or the session has ended.
-		switch ended.Outcome {
-		case core.Done:
+		if ended.Outcome == core.Done {
 			s.assignments.OnReturned(j.Assignment, int64(ended.Answer.Revision))
 			if kind == "failed" && !ended.Answer.Again && !ended.Answer.Gone {
 				w.retries.logger.Error("Conclave: a task is dead", "key", j.key(), "attempt", j.attempt())
 			}
-		case core.Rejected:
-			if kind, other := w.insteadOf(body, ended); other != nil {
-				s.cluster.Go(func() { w.send(j, kind, other) })
-				return
-			}
 		}
-		if j.reportLimit.Stop() {
+		if reportLimit.Stop() {
 			w.end(j)
 		}
 	}

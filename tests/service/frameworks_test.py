@@ -131,10 +131,6 @@ class Django(Site):
         self.assertRaisesRegex(conclave.Rejected, "RESULT_TOO_LARGE", large.refresh)
         self.assertRaisesRegex(ValueError, "has succeeded, but its return value is not JSON", no_json.refresh)
 
-    def test_an_older_cluster_has_no_results(self):
-        with mock.patch.object(conclave.Client, "task_result", side_effect=conclave.Rejected("NOT_YET", "too old")):
-            self.assertRaises(NotImplementedError, self.answer.get_result, "0" * 32)
-
     def test_only_tasks_are_run(self):
         self.client.enqueue("shop/default", {"path": "django_shop.insert", "args": [0, 0], "kwargs": {}, "due": 0}, name="function")
         self.worker()

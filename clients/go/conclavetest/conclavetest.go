@@ -73,7 +73,6 @@ func (s *Server) start() error {
 	s.process.Stderr = log
 	// These would be taken for flags.
 	s.process.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "CONCLAVE_") })
-	// Older servers ignore this variable, but would refuse its flag.
 	s.process.Env = append(s.process.Env, "CONCLAVE_LOG_SEGMENT_MIB=9")
 	endWithParent(s.process)
 	output, err := s.process.StdoutPipe()

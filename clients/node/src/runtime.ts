@@ -3,7 +3,7 @@ import { Bridge } from "./bridge/bridge";
 import type { FeedOrder, Handle } from "./bridge/protocol";
 import { Lines } from "./claims/lines";
 import { type OnAssignment, Session, SessionSlot } from "./claims/session";
-import { type Kind, RETRY_DELAY_MS } from "./core/operation";
+import type { Kind } from "./core/operation";
 import { closedError, ConclaveError, interruption, messageOf, NotApplied, reasonOf, Rejected, UnknownOutcome } from "./errors";
 import type { SessionResponse } from "./generated/messages";
 import * as reasons from "./generated/reasons";
@@ -15,8 +15,6 @@ import type { History } from "./transport/choice";
 import { isErrorPage } from "./transport/failures";
 import { Changes, ignore, sleep, withAnySignal } from "./waiting";
 
-/** NOT_YET is retried for this long, because a new cluster takes a moment to raise its feature level. */
-const FEATURE_LEVEL_TIMEOUT_MS = 3000;
 /** A long-running activity waits this long before it tries again. */
 export const RESTART_DELAY_MS = 500;
 const PAGE_SIZE = 1000;
@@ -95,7 +93,7 @@ export class Runtime {
   }
 
   /** Makes one call in JSON, on any server. */
-  async callOnce<Answer>(path: string, effect: Effect, request: object, signal?: AbortSignal, history?: History): Promise<Answer> {
+  async call<Answer>(path: string, effect: Effect, request: object, signal?: AbortSignal, history?: History): Promise<Answer> {
     const end = this.begin("calls");
     try {
       const reply = await this.bridge.request("call", { path, effect, body: JSON.stringify(request), history }, signal);
@@ -104,10 +102,6 @@ export class Runtime {
     } finally {
       end();
     }
-  }
-
-  call<Answer>(path: string, effect: Effect, request: object, signal?: AbortSignal, history?: History): Promise<Answer> {
-    return onceSupported(() => this.callOnce<Answer>(path, effect, request, signal, history), signal);
   }
 
   /** Yields the entries of all pages of a listing, in which each page begins after the last name of the previous one. */
@@ -193,18 +187,6 @@ export class Runtime {
     });
     if (await this.#changes.until(hasWorkEnded, timeoutMs + 2 * attemptMs)) return this.#closed;
     throw new UnknownOutcome("STILL_WORKING", "some work has not stopped, so the client keeps what that holds until it does");
-  }
-}
-
-export async function onceSupported<T>(attempt: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-  for (let giveUpAt; ;) {
-    try {
-      return await attempt();
-    } catch (error) {
-      if (reasonOf(error) !== "NOT_YET") throw error;
-      giveUpAt ??= now() + FEATURE_LEVEL_TIMEOUT_MS;
-      if (now() >= giveUpAt || !(await sleep(RETRY_DELAY_MS, signal))) throw error;
-    }
   }
 }
 

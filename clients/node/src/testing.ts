@@ -90,7 +90,7 @@ async function startServer({
     "127.0.0.1:0",
     ...flags,
   ];
-  // The server would take these variables for flags. Older servers ignore the one that is added, but would refuse its flag.
+  // The server would take these variables for flags.
   const env = {
     ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("CONCLAVE_"))),
     CONCLAVE_LOG_SEGMENT_MIB: "9",

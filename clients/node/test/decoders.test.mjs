@@ -141,6 +141,13 @@ test("any answer in JSON is classified", () => {
   }
 });
 
+test("a route that the server lacks is NOT_YET, and one that a proxy lacks is no answer", () => {
+  const { reason, message } = internals.failureOf("/v1/session/break", 404, "not found\n");
+  assert.equal(reason, "NOT_YET");
+  assert.match(message, /session\/break; upgrade all servers/);
+  assert.ok(internals.failureOf("/v1/session/break", 404, "no route") instanceof internals.NoAnswer);
+});
+
 test("errors keep their reason, and only Conclave's own refusals are final", () => {
   const reasonOf = (status, body) => internals.failureOf("/v3/kv/txn", status, body).reason;
   assert.equal(reasonOf(503, '{"message": "etcdserver: no leader", "code": 14}'), "NO_QUORUM");

@@ -231,11 +231,7 @@ def test_functions_that_compute_cause_a_warning_with_the_remedy(client):
     assert "setswitchinterval" in run_python(program, {}).splitlines()[0]
 
 
-@pytest.mark.parametrize("is_known", [True, False])
-def test_postpone_costs_an_attempt_only_at_an_older_server(client, caplog, monkeypatch, is_known):
-    if not is_known:
-        monkeypatch.setitem(conclave._session._PATHS, "postpone", "/v1/queue/unknown")
-        monkeypatch.setattr("conclave._cluster._NEWER_PATHS", ["/v1/queue/unknown"])
+def test_postpone_costs_no_attempt(client, caplog):
     attempts, times = [], []
 
     def function(task):
@@ -248,8 +244,8 @@ def test_postpone_costs_an_attempt_only_at_an_older_server(client, caplog, monke
     client.enqueue("q", "")
     client.work("q", function)
     conclave._log.log.flush(LIMIT)
-    assert attempts == ([1, 1, 1] if is_known else [1, 2, 3]) and times[2] - times[0] >= 0.4
-    assert caplog.text.count("Postpone") == (0 if is_known else 1)
+    assert attempts == [1, 1, 1] and times[2] - times[0] >= 0.4
+    assert "Postpone" not in caplog.text
 
 
 def test_a_queue_says_why_its_tasks_wait(client):

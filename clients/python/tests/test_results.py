@@ -28,18 +28,6 @@ def outcome_calls(site):
     return calls_started(site.cluster.servers[0], "Queues", "Outcome")
 
 
-@pytest.fixture
-def older_server(monkeypatch):
-    """The server answers as one that lacks the routes of feature level 12."""
-    def renamed(path):
-        return path.replace("outcome", "lacking").replace("with_headers", "lacking_too")
-
-    call_of = conclave._cluster._call_of
-    monkeypatch.setattr("conclave._engine.FEATURE_LEVEL_TIMEOUT", 0)
-    monkeypatch.setattr("conclave._cluster._NEWER_PATHS", [renamed(path) for path in conclave._cluster._NEWER_PATHS])
-    monkeypatch.setattr("conclave._cluster._call_of", lambda path, *more: call_of(renamed(path), *more))
-
-
 def test_only_the_attempt_that_succeeds_leaves_a_result(client, other):
     def handle(task):
         if task.attempt == 1:
@@ -182,24 +170,18 @@ def test_bad_headers_and_hooks_are_refused(client):
             conclave.connect(inject_headers=hook)
 
 
-def test_an_older_server_refuses_only_what_was_asked_for_by_name(client, older_server):
-    for call in (lambda: client.enqueue("q", "", headers={"a": "b"}), lambda: client.task_result("q", "t", 0.1),
-                 lambda: client.create_queue("q", keep_result=1), lambda: client.update_queue("q", keep_result=1)):
-        with raises(conclave.Rejected, "NOT_YET"):
-            call()
-    with conclave.connect(inject_headers=lambda headers: headers.update(a="b")) as producer:
-        assert producer.enqueue("q", "").is_new
-
-
-def test_the_hooks_headers_are_dropped_at_a_server_without_enqueue_many(client, monkeypatch):
+@pytest.mark.parametrize("callers", [1, 20])
+def test_a_call_that_the_server_does_not_know_is_not_yet(site, monkeypatch, callers):
     call_of = conclave._cluster._call_of
-    monkeypatch.setattr("conclave._engine.FEATURE_LEVEL_TIMEOUT", 0)
-    monkeypatch.setattr("conclave._cluster._NEWER_PATHS", ["/v1/queue/lacking"])
     monkeypatch.setattr("conclave._cluster._call_of", lambda path, *more: call_of(path.replace("enqueue_many", "lacking"), *more))
-    with conclave.connect(inject_headers=lambda headers: headers.update(a="b")) as producer:
-        assert client.describe_task("q", producer.enqueue("q", "")).headers == {}
-        with raises(conclave.Rejected, "NOT_YET"):
-            producer.enqueue("q", "", name="t", if_absent=True)
+
+    async def enqueue_together():
+        async with conclave.aio.connect() as client:
+            return await asyncio.gather(*(client.enqueue("q", "") for _ in range(callers)), return_exceptions=True)
+
+    for error in asyncio.run(enqueue_together()):
+        assert isinstance(error, conclave.Rejected) and error.reason == "NOT_YET"
+        assert "/v1/queue/lacking; upgrade all servers" in error.message
 
 
 def test_the_manuals_trace_is_followed_through_a_retry(site):

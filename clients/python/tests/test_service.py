@@ -109,20 +109,14 @@ def test_a_bad_cron_line_ends_its_copy_while_the_old_release_runs(client):
             eventually(lambda: not new.is_healthy)
 
 
-@pytest.mark.parametrize("can_declare", [True, False])
-def test_a_pool_that_differs_still_gets_its_shards_and_a_new_queue_its_settings(client, caplog, monkeypatch, can_declare):
-    call = conclave._cluster.Cluster.call
-    if not can_declare:
-        monkeypatch.setattr("conclave._cluster._NEWER_PATHS", [path.replace("declare", "new") for path in conclave._cluster._NEWER_PATHS])
-        monkeypatch.setattr("conclave._cluster.Cluster.call",
-                            lambda self, path, *more, **options: call(self, path.replace("declare", "new"), *more, **options))
+def test_a_pool_that_differs_still_gets_its_shards_and_a_new_queue_its_settings(client, caplog):
     client.create_pool("p", shards=2, rejoin=5)
     service, served = conclave.Service(), set()
     service.serve("p", shards=4, rejoin=1)(lambda item: served.add(item.name) or item.wait())
     service.work("q", attempts=2, paused=True)(print)
     with service:
         service.wait_until_ready(LIMIT)
-        eventually(lambda: len(served) == 4 and ("keeps settings" if can_declare else "POOL_DIFFERS") in caplog.text)
+        eventually(lambda: len(served) == 4 and "keeps settings" in caplog.text)
     assert client.describe_pool("p").rejoin == 5
     assert client.describe_queue("q").settings == {"attempts": 2, "paused": True}
 

@@ -103,16 +103,10 @@ func (r Request) GivesBack() bool {
 }
 
 func (r Request) enqueues() bool {
-	return r.Kind == "enqueue" || r.Kind == "enqueue_many" || r.Kind == "enqueue_with_headers"
+	return r.Kind == "enqueue" || r.Kind == "enqueue_many"
 }
 
 func (op *Operation) isRetriedAfter(reason string) bool {
-	if op.Kind == "postpone" && reason == "NOT_YET" {
-		return false // The worker gives the task back in another way.
-	}
-	if op.Kind == "enqueue_with_headers" && reason == "NOT_YET" {
-		return false // An upgrade takes longer than a caller wants to wait.
-	}
 	return reasons.IsTransient(reason) || op.GivesBack() && !reasons.IsNothingToGiveBack(reason)
 }
 

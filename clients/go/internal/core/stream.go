@@ -56,10 +56,6 @@ func (o *Operations) onStreamedAnswer(op *Operation, response *wire.SessionRespo
 // ForStream returns the request as the stream takes it.
 func (r Request) ForStream(session int64) wire.SessionRequest {
 	message := wire.SessionRequest{Session: wire.Int(session), Sequence: wire.Uint(r.Sequence), Again: r.followsDoubt}
-	if r.Kind == "enqueue_with_headers" {
-		message.EnqueueWithHeaders = r.Body.(*wire.EnqueueMany) // It has the type of enqueue_many.
-	} else {
-		message.Set(r.Body)
-	}
+	message.Set(r.Body)
 	return message
 }

@@ -354,7 +354,7 @@ func (b *batch) request() request {
 	return request{batchPath, body, b.calls[0].headers}
 }
 
-// refusesBatches recognises an older server, and a proxy that lets only some requests through.
+// refusesBatches recognises a proxy that lets only some requests through.
 func refusesBatches(answer reply) bool {
 	isProxy := mayBeFromProxy(answer)
 	return answer.status == 404 || answer.status == 405 || answer.status == 501 || isProxy && (answer.status == 403 || answer.status == 413)

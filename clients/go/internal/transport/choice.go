@@ -70,7 +70,6 @@ type identity struct {
 	VoterID    string `json:"voter_id"`
 	// ReplacedLeaderID is the former leader that has been silent since the server learned of the new one.
 	ReplacedLeaderID string `json:"replaced_leader_id"`
-	isOlder          bool   // The server does not know the call, and ignores the cluster's name.
 }
 
 func (i identity) cluster() ClusterName {
@@ -185,11 +184,9 @@ func (c *Cluster) choose(answers map[string]identity) error {
 	}
 	for _, endpoint := range c.Endpoints {
 		choice.voterIDs[endpoint] = cmp.Or(answers[endpoint].VoterID, choice.voterIDs[endpoint])
-		switch answer, hasAnswered := answers[endpoint]; {
+		switch _, hasAnswered := answers[endpoint]; {
 		case !hasAnswered:
 			choice.skipped[endpoint] = "no answer in time"
-		case answer.isOlder:
-			choice.isMade = true
 		case len(live) == 1 && live[0].hasLeader() && !live[0].answers[endpoint].HasLeader:
 			choice.skipped[endpoint] = "it has no quorum, or belongs to another cluster"
 		}
@@ -253,7 +250,7 @@ func (c *Cluster) identify(ctx context.Context, endpoint string) (identity, erro
 func (c *connection) identify(ctx context.Context) (answer identity, isUsable bool, err error) {
 	status, body, isUsable, err := c.post(ctx, identifyRequest)
 	if status != 200 || decode(body, &answer) != nil {
-		return identity{isOlder: status == 404}, false, err
+		return identity{}, false, err
 	}
 	return answer, isUsable, nil
 }

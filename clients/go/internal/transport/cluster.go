@@ -183,7 +183,7 @@ var withoutWaiting = func() context.Context {
 // Post makes a call on one server, and decodes the response into answer.
 func (c *Cluster) Post(ctx context.Context, server *Server, call Call, answer any) error {
 	for isFirst := true; ; isFirst = false {
-		token, err := c.tokenFor(ctx, server, call, isFirst)
+		token, err := c.tokenFor(ctx, server, call)
 		if err != nil {
 			return err
 		}

@@ -48,7 +48,7 @@ type identities struct {
 
 type question struct {
 	*flight
-	answer ClusterName // zero if the server is too old, or a proxy refuses the route
+	answer ClusterName // zero if a proxy refuses the route
 }
 
 // nameFor returns the cluster's name for a call to the server, which may be empty.

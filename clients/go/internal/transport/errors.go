@@ -78,11 +78,11 @@ func describe(err error) string {
 	return err.Error()
 }
 
-// These came with feature level 6 or later. A server that lacks them keeps the cluster below it, so no other one would help.
-var newerPaths = map[string]bool{"/v1/pool/update": true, "/v1/pool/retry": true, "/v1/queue/enqueue_many": true, "/v1/queue/postpone": true,
-	"/v1/queue/create": true, "/v1/queue/update": true, "/v1/queue/task": true, "/v1/queue/cancel": true, "/v1/queue/purge_some": true,
-	"/v1/pool/tune": true, "/v1/pool/declare": true, "/v1/queue/declare": true, "/v1/queue/enqueue_with_headers": true,
-	"/v1/queue/outcome": true}
+// isUnknownRoute recognises how a server answers a route that it lacks, alone and in a batch. A proxy that has lost its
+// route uses other words.
+func isUnknownRoute(path, text string) bool {
+	return strings.HasPrefix(path, "/v1/") && (text == "HTTP 404: not found" || text == "no such route")
+}
 
 // errorOf classifies the body of a response that is no success, or the last line of a stream.
 func errorOf(path string, status int, body []byte) error {
@@ -112,10 +112,10 @@ func errorOf(path string, status int, body []byte) error {
 		return &Refusal{AnswerTooLarge, "the answer is too large: read fewer keys in one request"}
 	case listed != "":
 		return &Refusal{listed, text}
-	case status == 404 && response.Code == 0 && newerPaths[path]:
+	case status == 404 && isUnknownRoute(path, text):
 		return &Refusal{"NOT_YET", "the server is too old for " + path + "; upgrade all servers of the cluster"}
 	case status == 404 && response.Code == 0:
-		return &NoAnswer{Message: "it does not serve " + path + ", so it is an older Conclave or another program"}
+		return &NoAnswer{Message: "it does not serve " + path + ", so it is a proxy without that route, or another program"}
 	case status < 400, status >= 499, status == 408, status == 429 && response.Code == 0:
 		return &NoAnswer{Message: text}
 	case response.Code != 0:

@@ -29,10 +29,9 @@ type login struct {
 	warning   string // the last one since a login has worked
 }
 
-// tokenFor waits for no login before the first attempt of a close, which needs only the session's secret. Servers up to
-// 0.6 refuse that, and the second attempt then has a token.
-func (c *Cluster) tokenFor(ctx context.Context, server *Server, call Call, isFirst bool) (string, error) {
-	if call.Path != closePath || !isFirst {
+// tokenFor waits for no login before a close, which needs only the session's secret.
+func (c *Cluster) tokenFor(ctx context.Context, server *Server, call Call) (string, error) {
+	if call.Path != closePath {
 		return c.currentToken(ctx, server)
 	}
 	c.login.mu.Lock()

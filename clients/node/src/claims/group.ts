@@ -2,7 +2,7 @@ import type { ViewEvent } from "../bridge/protocol";
 import { checkBytes, checkName, checkOptions, signalOf } from "../checks";
 import { Lost, reasonOf, Rejected } from "../errors";
 import { quoted } from "../log";
-import { type CallOptions, onceSupported, Retries, type Runtime } from "../runtime";
+import { type CallOptions, Retries, type Runtime } from "../runtime";
 import { ignore, withAnySignal } from "../waiting";
 import { type Bytes, bytesOf, toBase64 } from "../wire/json";
 import { Claim } from "./session";
@@ -57,7 +57,7 @@ export class Membership implements AsyncDisposable {
     const membership = new Membership(runtime, checkName(group), checkName(member), toBase64(checkBytes("value", value)));
     const end = runtime.begin("activities");
     try {
-      await withAnySignal([signal, runtime.stopping], either => onceSupported(() => membership.#join(false, either), either));
+      await withAnySignal([signal, runtime.stopping], either => membership.#join(false, either));
     } catch (error) {
       end();
       throw error;

@@ -1,7 +1,7 @@
 import type { ClaimOrder } from "../bridge/protocol";
 import { closedError, ConclaveError, interruption, Lost, NotAcquired, NotApplied, Rejected } from "../errors";
 import { quoted } from "../log";
-import { onceSupported, type Runtime } from "../runtime";
+import type { Runtime } from "../runtime";
 import { now } from "../time";
 import { Grant, tenureOf } from "./grant";
 import { Claim, type SessionSlot } from "./session";
@@ -67,21 +67,19 @@ export interface Contest {
 }
 
 /** @internal It leaves no claim behind if it fails. */
-export function win(runtime: Runtime, contest: Contest, signal: AbortSignal): Promise<Held> {
-  return onceSupported(async () => {
-    for (;;) {
-      if (signal.aborted) throw interruption(signal);
-      const claim = new Claim(contest.slot.current(), contest.onAccepted);
-      try {
-        return await awaitGrant(runtime, contest, claim, signal);
-      } catch (error) {
-        void claim.withdraw();
-        // A claim that never had a place in the line loses nothing by starting over with a new session.
-        if (!claim.session.end || claim.wasQueued || error instanceof Rejected || now() >= Math.max(contest.deadline, contest.answerBy))
-          throw error;
-      }
+export async function win(runtime: Runtime, contest: Contest, signal: AbortSignal): Promise<Held> {
+  for (;;) {
+    if (signal.aborted) throw interruption(signal);
+    const claim = new Claim(contest.slot.current(), contest.onAccepted);
+    try {
+      return await awaitGrant(runtime, contest, claim, signal);
+    } catch (error) {
+      void claim.withdraw();
+      // A claim that never had a place in the line loses nothing by starting over with a new session.
+      if (!claim.session.end || claim.wasQueued || error instanceof Rejected || now() >= Math.max(contest.deadline, contest.answerBy))
+        throw error;
     }
-  }, signal);
+  }
 }
 
 async function awaitGrant(runtime: Runtime, contest: Contest, claim: Claim, signal: AbortSignal): Promise<Held> {

@@ -59,7 +59,6 @@ export class Operation {
   }
 
   isRetriedAfter(reason: string): boolean {
-    if (this.kind === "postpone" && reason === "NOT_YET") return false; // The worker gives the task back in another way.
     return reasons.TRANSIENT.has(reason) || (this.givesBack && !reasons.NOTHING_TO_GIVE_BACK.has(reason));
   }
 }

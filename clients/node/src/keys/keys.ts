@@ -83,7 +83,7 @@ export class Keys {
       try {
         return await this.#readPages(prefix, signal);
       } catch (error) {
-        // Older servers give no reason, but only their code for "out of range".
+        // etcd's API gives no reason, but only its code for "out of range".
         if (!["REVISION_COMPACTED", "GRPC_11", "PLACE_UNKNOWN"].includes(reasonOf(error))) throw error;
       }
     }

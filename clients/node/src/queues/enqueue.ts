@@ -6,7 +6,7 @@ import * as limits from "../generated/limits";
 import type { EnqueueMany, Header, KeyGuard, NewTask as WireTask } from "../generated/messages";
 import type { GuardOptions } from "../keys/txn";
 import { quoted } from "../log";
-import { onceSupported, type Runtime } from "../runtime";
+import type { Runtime } from "../runtime";
 import { toBase64 } from "../wire/json";
 import type { Codec } from "./codecs";
 
@@ -93,10 +93,8 @@ export async function enqueue<Data>(
     unique_for_ms: uniqueForMs,
     guards: guard && guardsOf(guard.terms),
   };
-  // An older cluster drops the headers of enqueue_many, which is right only for the injected ones.
-  const kind = tasks.some(task => task.headers && Object.keys(task.headers).length > 0) ? "enqueue_with_headers" : "enqueue_many";
   try {
-    const { enqueued } = await onceSupported(() => runtime.perform(kind, body, options.signal), options.signal);
+    const { enqueued } = await runtime.perform("enqueue_many", body, options.signal);
     return listed.map(({ task }, index) => ({ name: task, status: (enqueued?.results?.[index] ?? "ENQUEUED") as EnqueueStatus }));
   } catch (error) {
     throw guard && error instanceof Rejected && reasonOf(error) === "GUARD_FAILED" ? guard.refusal() : error;

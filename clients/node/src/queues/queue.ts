@@ -1,5 +1,5 @@
 import { checkName, checkOptions, signalOf } from "../checks";
-import { ConclaveError, errorOfKind, NotApplied, Rejected } from "../errors";
+import { ConclaveError, errorOfKind, NotApplied } from "../errors";
 import type { CallOptions, Runtime } from "../runtime";
 import { type Int, numberOf } from "../wire/json";
 import { optionsAnd, type Runner } from "../work/runner";
@@ -173,17 +173,7 @@ export class Queue<Data = unknown, Result = unknown> {
     return { codec: this.#origin.codec, schema: this.#schema, handler: handler as TaskHandler };
   }
 
-  async #sendSettings(path: string, settings: QueueSettings, signal?: AbortSignal): Promise<QueueAnswer> {
-    const answer = await this.#origin.runtime.call<QueueAnswer>(
-      path,
-      "idempotent",
-      { name: this.name, settings: queueFields(settings) },
-      signal,
-    );
-    if (!settings.keepResultMs || answer.settings?.keep_result_ms !== undefined) return answer;
-    throw new Rejected(
-      "NOT_YET",
-      "the server has accepted the settings except for keepResultMs, which needs feature level 12; upgrade all servers",
-    );
+  #sendSettings(path: string, settings: QueueSettings, signal?: AbortSignal): Promise<QueueAnswer> {
+    return this.#origin.runtime.call<QueueAnswer>(path, "idempotent", { name: this.name, settings: queueFields(settings) }, signal);
   }
 }

@@ -134,8 +134,7 @@ export class TaskHandle<Result = unknown> {
             await sleep(Math.min(RESTART_DELAY_MS / 10, deadline - now()), signal);
         }
       } catch (error) {
-        const isPassing =
-          error instanceof NotApplied || (error instanceof Rejected && error.reason !== "NOT_YET" && !runtime.isPermanent(error));
+        const isPassing = error instanceof NotApplied || (error instanceof Rejected && !runtime.isPermanent(error));
         if (!isPassing || signal.aborted || now() >= deadline) throw error;
       }
       if (!(await sleep(RESTART_DELAY_MS, signal))) throw interruption(signal);

@@ -35,9 +35,7 @@ export class Declarer {
   async declareQueue(name: string, settings: Record<string, unknown>): Promise<void> {
     // A declaration never pauses, but a new queue can begin paused.
     if (settings.paused) await this.#create({ kind: "queue", name, settings: { paused: true } });
-    if (await this.#declare({ kind: "queue", name, settings })) return;
-    // A cluster that is too old for declarations keeps no results either, which must not keep the service from working.
-    await this.#create({ kind: "queue", name, settings: { ...settings, keep_result_ms: undefined } });
+    await this.#declare({ kind: "queue", name, settings });
   }
 
   async declarePool(name: string, settings: Record<string, unknown>, shards: number): Promise<void> {
@@ -74,14 +72,12 @@ export class Declarer {
     await this.#slot.last?.close();
   }
 
-  /** Returns false if the servers are too old for that, or the pool is being deleted. */
+  /** Returns false if the pool is being deleted. */
   async #declare(declaration: Declaration): Promise<boolean> {
-    const attempt = () =>
-      this.#send(declaration, false).then(
-        () => true,
-        unless("NOT_YET", () => false),
-      );
-    const isDeclared = await this.#insist(declaration.name, attempt).catch(unless("POOL_DIFFERS", () => false));
+    const isDeclared = await this.#insist(declaration.name, () => this.#send(declaration, false)).then(
+      () => true,
+      unless("POOL_DIFFERS", () => false),
+    );
     if (namesAny(declaration)) this.#defended.push(declaration);
     return isDeclared;
   }
@@ -92,8 +88,7 @@ export class Declarer {
     // Without settings there is nothing to defend, and a session would count against the namespace's limit.
     const session = namesAny(declaration) && (await runtime.bridge.request("open", { session: this.#slot.current().handle }, signal));
     const request = { name, ...(kind === "queue" ? { settings } : settings), ...(session && { declarer: { session, again } }) };
-    // This does not wait for the feature level, which would delay each start on an older cluster.
-    const { other_settings: others } = await runtime.callOnce<{ other_settings?: string }>(
+    const { other_settings: others } = await runtime.call<{ other_settings?: string }>(
       `/v1/${kind}/declare`,
       "idempotent",
       request,

@@ -37,7 +37,7 @@ export function readPassword(path: string): string {
   const content = buffer.subarray(0, size);
   // UTF-16 without a byte order mark shows only by its zero bytes.
   if (!isUtf8(content) || content.includes(0)) throw new WrongEncoding(`${path} must be saved as UTF-8 text`);
-  const password = content.toString().replace(/^\ufeff|[\r\n]+$/g, "");
+  const password = new TextDecoder().decode(content).replace(/[\r\n]+$/, "");
   if (password === "" || password.includes("\n")) throw new Error(`${path} must contain only the password, on one line`);
   return password;
 }

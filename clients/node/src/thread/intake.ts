@@ -2,7 +2,7 @@ import type { SessionEvent } from "../bridge/protocol";
 import type { Offer, SharedMemory } from "../bridge/shared-memory";
 import { Assignments, type Change } from "../core/assignments";
 import type { Ending, Kind } from "../core/operation";
-import type { Items, Postpone } from "../generated/messages";
+import type { Items } from "../generated/messages";
 import { Changes } from "../waiting";
 import type { Watchdog } from "./watchdog";
 
@@ -112,12 +112,7 @@ export class Intake {
 
   #send(key: string, kind: Kind, body: object, onEnded?: (ending: Ending) => void): void {
     this.submit(kind, body, ending => {
-      const { outcome, reason, response } = ending;
-      if (kind === "postpone" && (reason === "NOT_YET" || reason === "INVALID_REQUEST")) {
-        // Below feature level 10, postponing costs an attempt.
-        const { delay_ms, ...task } = body as Postpone;
-        return this.#send(key, "failed", { ...task, error: "the task was postponed", retry_after_ms: delay_ms }, onEnded);
-      }
+      const { outcome, response } = ending;
       // After any other outcome the stream reports a loss, or the session has ended.
       if (outcome === "done") this.#assignments.onReturned(key, (response?.task_ended ?? response?.given_back)?.revision ?? 0);
       onEnded?.(ending);

@@ -26,7 +26,6 @@ export class SessionLink {
   #stream?: SessionStream;
   /** The operations that go as calls beside the stream, by sequence number. */
   readonly #calls = new Map<number, AbortController>();
-  readonly #withHeaders = new Map<number, Operation>();
   #renewedBesideAt = -Infinity;
 
   /** `onChange` is called after each change of the core, and `onRenewing` before a renewal extends its time. */
@@ -56,7 +55,6 @@ export class SessionLink {
   withdraw(sequence: number): void {
     if (sequence === 0) return; // It was not sent. The stream would take this number for its attach, and no longer expect that answer.
     this.#calls.get(sequence)?.abort();
-    this.#withHeaders.delete(sequence);
     this.#stream?.withdraw(sequence);
   }
 
@@ -71,7 +69,6 @@ export class SessionLink {
     this.#attempt = new AbortController();
     this.#stream = undefined;
     this.#calls.clear();
-    this.#withHeaders.clear();
   }
 
   /**
@@ -122,7 +119,7 @@ export class SessionLink {
     });
   }
 
-  /** The secret is enough for this, so the first attempt waits for no login. Servers up to 0.6 refuse that, and the second has one. */
+  /** The secret is enough for this, so it waits for no login. */
   #close(): void {
     void this.#post(this.#call("session/close", this.#identity()), () => this.core.onClosed(), { token: this.cluster.login.token });
   }
@@ -143,7 +140,6 @@ export class SessionLink {
       return this.onChange();
     }
     if (kind === "cancel") this.#stream?.withdraw((body as Cancel).operation ?? 0);
-    if (kind === "enqueue_with_headers") this.#withHeaders.set(sequence, operation);
     this.#stream?.send(sequence, frame, operation.givesBack);
   }
 
@@ -167,12 +163,8 @@ export class SessionLink {
     const [{ core }, stream, time] = [this, this.#stream, now()];
     for (const response of responses) {
       if (this.#stream !== stream) return;
-      const { sequence = 0, kept, ended, error } = response;
-      const withHeaders = this.#withHeaders.get(sequence);
-      this.#withHeaders.delete(sequence);
-      // On the stream, a server that is too old for headers calls the request invalid. A call tells the two apart.
-      if (withHeaders && error?.reason === "INVALID_REQUEST") this.#enqueueByCall(withHeaders);
-      else if (kept && !error) this.#onKept(stream!, kept);
+      const { kept, ended, error } = response;
+      if (kept && !error) this.#onKept(stream!, kept);
       else core.onResponse(time, response);
       if (ended && core.needsServer) this.#moveOn(new NoAnswer("it has sent the session away"));
       else if (error && core.needsServer && !core.isAttached) this.#moveOn(new Refusal(error.reason ?? "", error.message ?? ""));

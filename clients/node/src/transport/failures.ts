@@ -46,8 +46,8 @@ export function isErrorPage(reason: string): boolean {
   return (kind === "HTTP" && code !== 413) || (kind === "GRPC" && !(code >= 1 && code <= 16));
 }
 
-/** A server that lacks these keeps the cluster below their feature level, so no other one would help. */
-const NEWER_PATHS = new Set(["/v1/pool/declare", "/v1/queue/declare", "/v1/queue/enqueue_with_headers", "/v1/queue/outcome"]);
+/** How a server answers a route that it lacks. A proxy that has lost its route uses other words. */
+const UNKNOWN_ROUTE = "not found\n";
 
 export function parseAnswer(text: string): Record<string, unknown> {
   let answer: unknown;
@@ -81,9 +81,9 @@ export function failureOf(path: string, httpStatus: number, body: string): Refus
   if (reason === "UNKNOWN_OUTCOME") return new NoAnswer(withoutReason(text, reason));
   if (reason) return new Refusal(reason, withoutReason(text, reason));
   if (status === 404 && code === 0) {
-    return NEWER_PATHS.has(path)
+    return body === UNKNOWN_ROUTE && path.startsWith("/v1/")
       ? new Refusal("NOT_YET", `the server is too old for ${path}; upgrade all servers of the cluster`)
-      : new NoAnswer(`it does not serve ${path}, so it is an older Conclave or another program`);
+      : new NoAnswer(`it does not serve ${path}, so it is a proxy without that route, or another program`);
   }
   if (!(status >= 400 && status < 499) || status === 408 || (status === 429 && code === 0)) return new NoAnswer(text);
   return new Refusal(code === 0 ? `HTTP_${status}` : `GRPC_${code}`, text);

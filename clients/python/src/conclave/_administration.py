@@ -11,7 +11,7 @@ from typing import Any, Literal, TypedDict, Unpack, cast
 
 from . import _limits
 from ._cluster_pin import ClusterPin
-from ._engine import Engine, once_supported
+from ._engine import Engine
 from ._errors import Error, NotApplied, Rejected, Unknown
 from ._headers import headers_field
 from ._keys import Transaction
@@ -36,8 +36,7 @@ def describe_as_method(method: Callable[..., object], call: Callable[..., object
 async def _call(engine: Engine, path: str, request: Message, *, is_read: bool = True, is_idempotent: bool = False,
                 pin: ClusterPin | None = None) -> Message:
     engine.check_open()
-    return await once_supported(lambda: engine.cluster.call(f"/v1/{path}", request, is_read=is_read, is_idempotent=is_idempotent,
-                                                            pin=pin))
+    return await engine.cluster.call(f"/v1/{path}", request, is_read=is_read, is_idempotent=is_idempotent, pin=pin)
 
 
 async def _set(engine: Engine, path: str, request: Message) -> Message:
@@ -77,7 +76,7 @@ class WorkerDescription:
     weight: int
     is_drained: bool
     has_left: bool
-    load: int = 0  #: the sum of the weights of its items; zero from servers without weights
+    load: int = 0  #: the sum of the weights of its items
 
 
 @dataclass(frozen=True)
@@ -203,8 +202,7 @@ async def set_item_weights(engine: Engine, pool: str, weights: Mapping[str, int]
 async def item_weights(engine: Engine, pool: str) -> dict[str, int]:
     """Returns the weights that are not 1."""
     items = await _list(engine, "pool/items", {"pool": checked_name(pool), "weighted": True}, "items", "item")
-    # An older server lists all items.
-    return {item["item"]: weight for item in items if (weight := int_field(item, "weight")) > 1}
+    return {item["item"]: int_field(item, "weight") for item in items}
 
 
 async def set_pool_pace(engine: Engine, pool: str, moves_per_minute: int) -> None:
@@ -387,15 +385,7 @@ def _queue_of(queue: Message) -> QueueDescription:
 
 
 async def _set_queue(engine: Engine, path: str, queue: str, settings: QueueSettings) -> Message:
-    request = {"name": checked_name(queue), "settings": _wire_settings(settings)}
-    if settings.get("keep_result"):
-        # An older server would ignore the setting, but it refuses this call.
-        try:
-            await _call(engine, "queue/outcome", {"queue": queue, "task": "any"})
-        except Rejected as error:
-            if error.reason == "NOT_YET":
-                raise Rejected("NOT_YET", f"the cluster cannot keep results yet: {error.message}") from None
-    return await _set(engine, path, request)
+    return await _set(engine, path, {"name": checked_name(queue), "settings": _wire_settings(settings)})
 
 
 async def create_queue(engine: Engine, queue: str, **settings: Unpack[QueueSettings]) -> bool:

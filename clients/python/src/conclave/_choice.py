@@ -94,20 +94,17 @@ class ClusterChoice:
         if len(live) > 1:
             return (f"the endpoints belong to different clusters, which could both grant a lock: {live[0]}, and {live[1]}. "
                     "Stop the wrong cluster, or name the right one in CONCLAVE_CLUSTER_ID")
-        # An older server does not know the call, and ignores the cluster's name.
-        older = {endpoint for endpoint, answer in answers.items() if answer is None}
-        self._is_made = self._is_made or bool(older or live)
         if live:
-            self.has_found_cluster = True
+            self._is_made = self.has_found_cluster = True
             self._chosen = live[0].name
             self.voter_ids |= {endpoint: answer["voter_id"] for endpoint, answer in live[0].answers.items() if answer.get("voter_id")}
             if with_quorum := {endpoint for endpoint, answer in live[0].answers.items() if answer.get("has_leader")}:
-                self._skipped |= dict.fromkeys(answers.keys() - with_quorum - older, "it has no quorum, or belongs to another cluster")
+                self._skipped |= dict.fromkeys(answers.keys() - with_quorum, "it has no quorum, or belongs to another cluster")
         return ""
 
-    async def _ask_all(self) -> dict[Endpoint, Message | None]:
+    async def _ask_all(self) -> dict[Endpoint, Message]:
         """Leaves out the endpoints that are silent."""
-        answers: dict[Endpoint, Message | None] = {}
+        answers: dict[Endpoint, Message] = {}
         loop = asyncio.get_running_loop()
 
         async def ask(endpoint: Endpoint) -> None:
@@ -126,12 +123,11 @@ class ClusterChoice:
                 await asyncio.gather(*map(ask, self._options.endpoints))
         return answers
 
-    async def _identify(self, endpoint: Endpoint) -> Message | None:
-        """Returns None for a server that does not know the call."""
+    async def _identify(self, endpoint: Endpoint) -> Message:
         with contextlib.closing(await ConnectionPool(endpoint, self._dialer).take()) as connection:
             return await identify(connection)
 
-    def _live_clusters(self, answers: dict[Endpoint, Message | None]) -> list[_FoundCluster]:
+    def _live_clusters(self, answers: dict[Endpoint, Message]) -> list[_FoundCluster]:
         pin = self._options.cluster
         clusters: list[_FoundCluster] = []
         for endpoint, answer in answers.items():

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from . import _limits
-from ._engine import FEATURE_LEVEL_TIMEOUT, Engine, Retries
+from ._engine import Engine, Retries
 from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected
 from ._grant import Grant
-from ._operations import RETRY_DELAY, Ended, Operation, Stage
+from ._operations import Ended, Operation, Stage
 from ._replies import Reply, finished
 from ._runtime import io_loop, now, submit
 from ._session import Session
@@ -91,7 +91,6 @@ class Claim:
 
     async def _wait_for_grant(self, deadline: float, session_number: int = 0, wait_until: float = math.inf) -> Grant:
         self._engine.add(self)
-        started_at = now()
         while True:
             self._withdraw()
             session = self._engine.session(session_number)
@@ -108,10 +107,8 @@ class Claim:
                 session.add_grant(operation, self.grant)
                 return self.grant
             error = session.error_of(ended)
-            if error.reason == "NOT_YET" and now() < min(deadline, started_at + FEATURE_LEVEL_TIMEOUT):
-                await asyncio.sleep(RETRY_DELAY)
             # A claim that never had a place in the queue loses nothing by starting over with a new session.
-            elif isinstance(error, Rejected) or operation.was_queued or not session.core.has_ended or now() >= deadline:
+            if isinstance(error, Rejected) or operation.was_queued or not session.core.has_ended or now() >= deadline:
                 raise error
 
 

@@ -36,10 +36,8 @@ _ANSWER_TOO_LARGE = "APPLIED_BUT_ANSWER_TOO_LARGE"
 # A proxy's page has no code, or none of gRPC's. A request that is too large for it will always be.
 _ERROR_PAGE = re.compile(r"HTTP_(?!413$)|GRPC_(?!([1-9]|1[0-6])$)")
 _WATCH_REFUSALS = {"PermissionDenied": "PERMISSION_DENIED", "Unauthenticated": "UNAUTHENTICATED", "ResourceExhausted": "OVERLOADED"}
-# These came with feature level 6 or later. A server that lacks one keeps the cluster below its level, so no other would help.
-_NEWER_PATHS = ("/v1/pool/update", "/v1/pool/retry", "/v1/pool/tune", "/v1/pool/declare", "/v1/queue/declare",
-                *(f"/v1/queue/{call}" for call in ("enqueue_many", "create", "update", "task", "cancel", "purge_some", "postpone",
-                                                   "enqueue_with_headers", "outcome")))
+# How a server answers a route that it lacks, alone and in a batch. A proxy that has lost its route uses other words.
+_UNKNOWN_ROUTE = ("HTTP 404: not found", "no such route")
 
 
 class Cluster:
@@ -170,7 +168,7 @@ class Cluster:
     async def post(self, server: Server, path: str, request: Message, timeout: float, is_alone: bool = False,
                    gives_back: bool = False, end_by: float = math.inf, pin: ClusterPin | None = None) -> Message:
         """Makes a call on one server. Raises Rejected or NoAnswer. A call that `is_alone` shares no request, and waits for none."""
-        # A close needs only the session's secret, so it waits for no login. Servers up to 0.6 refuse that, and the repeat has a token.
+        # A close needs only the session's secret, so it waits for no login.
         token = (self._token or "") if path == CLOSE_PATH else await self._current_token(server)
         try:
             return await self._post(server, path, request, token, timeout, is_alone, gives_back, end_by, pin)
@@ -401,10 +399,10 @@ def _error_of(path: str, status: int, response: Message) -> Rejected | NoAnswer:
         return Rejected(_ANSWER_TOO_LARGE, "the answer is too large: read fewer keys in one request")
     if listed:
         return Rejected(listed, text.removeprefix("etcdserver: "))
-    if status == 404 and "code" not in response and path in _NEWER_PATHS:
+    if status == 404 and text in _UNKNOWN_ROUTE and path.startswith("/v1/"):
         return Rejected("NOT_YET", f"the server is too old for {path}; upgrade all servers of the cluster")
     if status == 404 and "code" not in response:
-        return NoAnswer(f"it does not serve {path}, so it is an older Conclave or another program")
+        return NoAnswer(f"it does not serve {path}, so it is a proxy without that route, or another program")
     if not 400 <= status < 499 or status == 408 or (status == 429 and "code" not in response):
         return NoAnswer(text)
     return Rejected(f"GRPC_{response['code']}" if "code" in response else f"HTTP_{status}", text.removeprefix("etcdserver: "))

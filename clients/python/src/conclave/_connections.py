@@ -164,14 +164,12 @@ class ConnectionPool:
         return connection
 
 
-async def identify(connection: Connection) -> Message | None:
-    """Returns None for a server that does not know the call, and an empty message for any other answer that is of no use."""
+async def identify(connection: Connection) -> Message:
+    """Returns an empty message for an answer that is of no use."""
     status, answer = await connection.post(IDENTIFY_PATH, b"{}")
-    if status == 404:
-        return None
     is_well_formed = isinstance(answer.get("voters", 0), int) and isinstance(answer.get("voter_id", ""), str)
     return answer if status == 200 and is_well_formed else {}
 
 
-def cluster_in(identity: Message | None) -> ClusterName | None:
+def cluster_in(identity: Message) -> ClusterName | None:
     return ClusterName.parse(f"{identity.get('cluster_id')}-{identity.get('generation')}") if identity else None

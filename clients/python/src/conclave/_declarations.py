@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 
 from . import _reasons
-from ._administration import QueueSettings, _pool_settings, _set, _wire_settings, create_pool, create_queue, describe_pool
+from ._administration import QueueSettings, _pool_settings, _set, _wire_settings, create_pool, create_queue
 from ._engine import Engine, Retries
 from ._errors import Error, Rejected
 from ._log import log
@@ -46,20 +46,14 @@ class Declarer:
         self._defended: deque[tuple[str, str, Message]] = deque()
 
     async def declare(self, kind: str, name: str, settings: Message) -> bool:
-        """Has the servers apply what the code has changed. Returns False if they are too old for that, or the pool is being deleted."""
-        what, is_declared = subject(kind, name), False
+        """Has the servers apply what the code has changed. Returns False if the pool is being deleted."""
+        what = subject(kind, name)
 
         async def send_first() -> None:
-            nonlocal is_declared
-            try:
-                if others := (await self._send(kind, name, settings, again=False)).get("other_settings"):
-                    log.warning("Conclave: %s keeps settings that differ from the service's: %s", what, others)
-                is_declared = True
-            except Rejected as error:
-                if error.reason != "NOT_YET":
-                    raise
+            if others := (await self._send(kind, name, settings, again=False)).get("other_settings"):
+                log.warning("Conclave: %s keeps settings that differ from the service's: %s", what, others)
 
-        await _declare(self._engine, what, send_first)
+        is_declared = await _declare(self._engine, what, send_first) is None
         if settings:
             self._defended.append((kind, name, settings))
         return is_declared
@@ -69,13 +63,7 @@ class Declarer:
         if settings.get("paused"):
             # A declaration never pauses, but a new queue can begin paused.
             await _declare(engine, what, lambda: create_queue(engine, queue, paused=True))
-        # A cluster that is too old for declarations keeps no results either, which must not keep the service from working.
-        known = settings.copy()
-        known.pop("keep_result", None)
-        if await self.declare("queue", queue, _wire_settings(settings)) or not known:
-            return
-        if objection := await _declare(engine, what, lambda: create_queue(engine, queue, **known)):
-            log.warning("Conclave: the service uses the queue %r as it is: %s", queue, objection)
+        await self.declare("queue", queue, _wire_settings(settings))
 
     async def declare_queues(self, queues: Mapping[str, QueueSettings]) -> None:
         """The first goes alone, so that an outage is reported once. The others share a few requests."""
@@ -103,8 +91,7 @@ class Declarer:
         # Without settings there is nothing to defend, and a session would count against the namespace's limit.
         declarer = {"session": await self._session().open() if settings else 0, "again": again}
         request = {"name": name, "declarer": declarer, **({"settings": settings} if kind == "queue" else settings)}
-        # Unlike _set(), this does not wait for the feature level, which would delay each start on an older cluster.
-        return await self._engine.cluster.call(f"/v1/{kind}/declare", request, is_read=False, is_idempotent=True)
+        return await _set(self._engine, f"{kind}/declare", request)
 
 
 async def declare_queue(run: Run, queue: str, settings: QueueSettings) -> None:
@@ -115,17 +102,13 @@ async def declare_queue(run: Run, queue: str, settings: QueueSettings) -> None:
 
 
 async def declare_pool(run: Run, pool: str, shards: int, delay: float | None, rejoin: float | None) -> None:
-    async def add_shards() -> None:
-        found = await describe_pool(engine, pool)
-        await create_pool(engine, pool, shards=shards, delay=found.delay, rejoin=found.rejoin)
-
     engine, what = run.declarer._engine.get(), subject("pool", pool)
     declarer = Declarer(engine, engine.session)
     if await declarer.declare("pool", pool, _pool_settings(delay, rejoin)):
         delay = rejoin = None  # Only the shards are left to create.
     spawn(run.unless_stopped(declarer.repeat()))
     if objection := await _declare(engine, what, lambda: create_pool(engine, pool, shards=shards, delay=delay or 0, rejoin=rejoin or 0)):
-        log.warning("Conclave: the service uses the pool %r as it is: %s", pool, await _declare(engine, what, add_shards) or objection)
+        log.warning("Conclave: the service uses the pool %r as it is: %s", pool, objection)
 
 
 async def declare_schedule(engine: Engine, name: str, settings: Message, *, may_change: bool) -> None:

@@ -5,20 +5,17 @@ import contextlib
 import os
 import weakref
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator
-from typing import ClassVar, Protocol, TypeVar
+from collections.abc import Callable, Iterator
+from typing import ClassVar, Protocol
 
 from . import _reasons
 from ._cluster import Cluster
 from ._errors import Error, Rejected, closed_error
 from ._log import log
-from ._operations import RETRY_DELAY
 from ._options import Options
 from ._runtime import io_loop, now, spawn, submit
 from ._session import Session
 from ._turns import Turns
-
-T = TypeVar("T")
 
 # A long-running activity waits this many seconds before it tries again.
 RESTART_DELAY = 0.5
@@ -26,8 +23,6 @@ RESTART_DELAY = 0.5
 EXIT_TIMEOUT = 5.0
 # After that, the log's handlers have this many seconds for the last lines.
 LOG_EXIT_TIMEOUT = 1.0
-# NOT_YET is retried for this many seconds, because a new cluster takes a moment to raise its feature level.
-FEATURE_LEVEL_TIMEOUT = 3.0
 # A session that was opened for a further holder of a lock is closed when it has been unused for this many seconds.
 SPARE_SESSION_TIMEOUT = 10.0
 
@@ -196,18 +191,6 @@ class Retries:
         if isinstance(error, Rejected) and error.reason not in _reasons.PASSING and not cluster.waits_out(error):
             raise error
         await self.pause(error)
-
-
-async def once_supported(attempt: Callable[[], Awaitable[T]]) -> T:
-    """Repeats a call that is refused because a new cluster has not raised its feature level yet."""
-    give_up_at = now() + FEATURE_LEVEL_TIMEOUT
-    while True:
-        try:
-            return await attempt()
-        except Rejected as error:
-            if error.reason != "NOT_YET" or now() >= give_up_at:
-                raise
-        await asyncio.sleep(RETRY_DELAY)
 
 
 @contextlib.contextmanager

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass
 from typing import Literal, Self
 
-from ._engine import Engine, once_supported
+from ._engine import Engine
 from ._errors import Lost, NotApplied, Rejected
 from ._grant import Grant
 from ._headers import HeaderHook, checked_headers, wire_headers
@@ -78,8 +78,6 @@ class Batch:
                    "guards": _key_guards(guard) if guard else []}
         self._options = {name: value for name, value in options.items() if value}
         headers = [{} if task.headers is None else checked_headers(task.headers) for task in listed]
-        # An older cluster drops the headers of enqueue_many, which is right only for those of the hook.
-        self._kind = "enqueue_with_headers" if any(headers) else "enqueue_many"
         for task, its_headers in zip(self._tasks, hook.added_to(headers) if hook else headers, strict=True):
             if its_headers:
                 task["headers"] = wire_headers(its_headers)
@@ -90,7 +88,7 @@ class Batch:
         if self._guard and self._guard.is_inherited:
             raise refusal_by_guard(self._guard)
         try:
-            answer = await once_supported(lambda: self._perform(engine))
+            answer = await self._perform(engine)
         except Rejected as error:
             if error.reason == "GUARD_FAILED" and self._guard:
                 raise refusal_by_guard(self._guard) from None
@@ -100,17 +98,9 @@ class Batch:
 
     async def _perform(self, engine: Engine) -> Message:
         started_at = now()
-        can_be_plain = len(self._tasks) == 1 and not self._options and self._kind == "enqueue_many"
         while True:
             try:
-                # Older servers know only the plain operation.
-                if can_be_plain and "headers" not in self._tasks[0]:
-                    return await engine.session().perform("enqueue", {"queue": self._queue, **self._tasks[0]})
-                return await engine.session().perform(self._kind, {"queue": self._queue, "tasks": self._tasks, **self._options})
-            except Rejected as error:
-                # A cluster that is too old for enqueue_many gets the task without the hook's headers.
-                if not (error.reason == "NOT_YET" and can_be_plain and self._tasks[0].pop("headers", None)):
-                    raise
+                return await engine.session().perform("enqueue_many", {"queue": self._queue, "tasks": self._tasks, **self._options})
             except (Lost, NotApplied) as error:
                 # The session ended before the tasks were stored, so a new one can try again.
                 if now() >= started_at + engine.options.timeout:

@@ -123,7 +123,7 @@ class Follower(abc.ABC):
         except TimeoutError:
             if is_answer_due:
                 raise
-            # The connection is dead, or the server is too old for heartbeats. Resuming elsewhere is cheap, and right in both cases.
+            # The connection is dead, or a proxy holds the heartbeats back. Resuming elsewhere is cheap, and right in both cases.
             self._failover.start_afresh()
 
 

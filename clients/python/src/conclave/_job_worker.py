@@ -6,13 +6,8 @@ from dataclasses import dataclass
 from ._administration import QueueSettings
 from ._declarations import Declarer
 from ._engine import Engine
-from ._errors import Rejected
 from ._runtime import spawn
-from ._session import Session
 from ._workers import QueueWorker, StartWork
-
-# Below feature level 12, a worker has at most this many queues.
-QUEUES_WITHOUT_TURNS_MAX = 32
 
 
 @dataclass(frozen=True)
@@ -36,12 +31,3 @@ class JobWorker(QueueWorker):
         finally:
             repeating.cancel()
             await asyncio.wait([repeating])
-
-    async def _register(self, session: Session) -> None:
-        try:
-            await super()._register(session)
-        except Rejected as error:
-            if error.reason == "INVALID_REQUEST" and len(self._queues) > QUEUES_WITHOUT_TURNS_MAX:
-                raise Rejected("NOT_YET", f"a service with more than {QUEUES_WITHOUT_TURNS_MAX} jobs needs feature level 12; "
-                                          f"upgrade all servers of the cluster ({error.message})") from None
-            raise

@@ -28,7 +28,7 @@ REFUSALS_IN_DOUBT = 5
 # Abandoning one of these operations would block others for as long as the session lives. They are retried after any
 # error, unless it shows that there is nothing to give back.
 GIVING_BACK = ("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed", "postpone")
-ENQUEUES = ("enqueue", "enqueue_many", "enqueue_with_headers")
+ENQUEUES = ("enqueue", "enqueue_many")
 # These neither claim nor give back, and so may be left in doubt. A worker's new capacity is part of giving back.
 DROPPABLE = (*ENQUEUES, "update")
 
@@ -310,9 +310,7 @@ class Operations:
         # A proxy's refusal is no answer: the release has not reached a server.
         if operation is self._overtaken and not reason.startswith("HTTP_"):
             self._overtaken = None
-        if operation.kind == "postpone" and reason == "NOT_YET":
-            self._finish(operation, "rejected", reason, message)  # The worker gives the task back in another way.
-        elif reason in _reasons.TRANSIENT or (operation.kind in GIVING_BACK and reason not in _reasons.NOTHING_TO_GIVE_BACK):
+        if reason in _reasons.TRANSIENT or (operation.kind in GIVING_BACK and reason not in _reasons.NOTHING_TO_GIVE_BACK):
             self._retry_later(now, operation, reason, message)
         elif reason == "NOT_MEMBER" and operation.target:
             self._finish(operation, "done")

@@ -17,7 +17,7 @@ def read_password(path: str) -> str:
     with open(path, "rb") as file:
         content = file.read(BYTES_MAX)
     with contextlib.suppress(UnicodeError):
-        text = content.decode().removeprefix("\ufeff").rstrip("\r\n")
+        text = content.decode("utf-8-sig").rstrip("\r\n")
         # UTF-16 without a byte order mark shows only by its zero bytes.
         if "\0" not in text:
             if not text or "\n" in text:

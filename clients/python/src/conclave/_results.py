@@ -5,7 +5,7 @@ import math
 
 from . import _limits
 from ._administration import TaskDescription, _task_of
-from ._engine import RESTART_DELAY, Engine, once_supported
+from ._engine import RESTART_DELAY, Engine
 from ._errors import NotApplied, Rejected, TaskDead
 from ._http import NoAnswer
 from ._runtime import now
@@ -35,7 +35,7 @@ class ResultWait:
     async def ask(self, engine: Engine) -> TaskDescription:
         """Describes the task when it is done or dead, or when the time is up."""
         deadline = now() + self._seconds
-        return _task_of(await once_supported(lambda: self._wait_in_time(engine, deadline) if self._seconds else self._ask_now(engine)))
+        return _task_of(await (self._wait_in_time(engine, deadline) if self._seconds else self._ask_now(engine)))
 
     def result_of(self, task: TaskDescription) -> bytes:
         if task.state == "DEAD":

@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from . import _limits
 from ._administration import _call, _list, _set
 from ._engine import Engine
-from ._errors import Rejected
 from ._wire import Message, Value, bytes_field, checked_milliseconds, checked_name, encode, int_field, seconds_field
 
 
@@ -55,8 +54,6 @@ async def create_schedule(engine: Engine, name: str, expression: str, queue: str
                 "late_max_ms": checked_milliseconds("late_max", late_max or 0, _limits.LATE_MAX), "allow_overlap": bool(allow_overlap),
                 "start_within_ms": checked_milliseconds("start_within", start_within or 0, _limits.LATE_MAX)}
     created = await _set(engine, "schedule/create", {"name": checked_name(name), "settings": settings, "replace": bool(replace)})
-    if start_within and "start_within_ms" not in created["schedule"]["settings"]:
-        raise Rejected("NOT_YET", "the server is too old for start_within, and has stored the schedule without it")
     return not created.get("existed")
 
 

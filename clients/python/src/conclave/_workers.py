@@ -127,9 +127,6 @@ class Worker(abc.ABC):
     def _give_back(self, job: Job) -> tuple[str, Message]:
         return "give_back", {"pool": job.id.source, "item": job.id.name, "token": job.id.token}
 
-    def _send(self, session: Session, kind: str, body: Message) -> asyncio.Future[Ended]:
-        return session.start(session.operations.submit(kind, body))
-
     def _grant_of(self, job: Job) -> Grant:
         return Grant(job.session.core, job.id.name, job.id.token, f"/.conclave/owned/{job.key}", self._ride_out)
 
@@ -214,7 +211,7 @@ class Worker(abc.ABC):
                     self._slots.release()
             else:
                 report = self._give_back(job)
-            reported = self._send(job.session, *report)
+            reported = job.session.start(job.session.operations.submit(*report))
             reported.add_done_callback(on_reported)
             await job.session.patience.wait_for(reported)
         except Exception as error:
@@ -331,12 +328,8 @@ class PoolWorker(Worker):
         return kind, {**body, "keep_ms": self._keep_ms} if self._keep_ms else body
 
     def _on_value(self, job: Job, item: Message) -> None:
-        known = job.item
-        if int_field(item, "revision") <= int_field(known, "revision"):
-            return
-        job.item = item
-        # If an older server has assigned the item, only the value shows whether a full list brings a change.
-        if "revision" in known or item.get("large") or item.get("value") != known.get("value"):
+        if int_field(item, "revision") > int_field(job.item, "revision"):
+            job.item = item
             spawn(self._pass_on_value(job, item))
 
     async def _pass_on_value(self, job: Job, item: Message) -> None:
@@ -369,7 +362,6 @@ class QueueWorker(Worker):
         self._prefetcher = Prefetcher(engine, self._consume)
         # The priority among several queues, or the order of a single function's tasks, would suffer.
         self._prefetches = (len(names) == 1 or take_turns) and at_once > 1
-        self._has_warned_of_postpone = False
 
     async def _register(self, session: Session) -> None:
         def is_over() -> bool:
@@ -430,20 +422,9 @@ class QueueWorker(Worker):
                 return "done", task
             is_too_large = len(result) > _limits.TASK_RESULT_BYTES_MAX
             return "done", task | ({"result_too_large": True} if is_too_large else {"result": encode(result)})
-        return "postpone" if outcome.is_postponed else "failed", task | outcome.failure
-
-    def _send(self, session: Session, kind: str, body: Message) -> asyncio.Future[Ended]:
-        return spawn(self._postpone(session, body)) if kind == "postpone" else super()._send(session, kind, body)
-
-    async def _postpone(self, session: Session, failed: Message) -> Ended:
-        task = {field: failed[field] for field in ("queue", "task", "token")}
-        ended = await super()._send(session, "postpone", task | {"delay_ms": failed["retry_after_ms"]})
-        if ended.reason != "NOT_YET":
-            return ended
-        if not self._has_warned_of_postpone:
-            self._has_warned_of_postpone = True
-            log.warning("Conclave: Postpone costs an attempt, as RetryAfter does, until the cluster is upgraded: %s", ended.message)
-        return await super()._send(session, "failed", failed)
+        if outcome.is_postponed:
+            return "postpone", task | {"delay_ms": outcome.failure["retry_after_ms"]}
+        return "failed", task | outcome.failure
 
     def _on_value(self, job: Job, item: Message) -> None:
         """The function may have put its task again itself, so it is not disturbed. Its guard fails from now on."""

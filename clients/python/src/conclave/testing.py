@@ -107,7 +107,6 @@ class Server:
                                     "or set CONCLAVE_BINARY or CONCLAVE_TEST_ENDPOINTS")
         # The server would take these for flags.
         environment = {name: value for name, value in os.environ.items() if not name.startswith("CONCLAVE_")}
-        # Older servers ignore this variable, but would refuse its flag.
         environment["CONCLAVE_LOG_SEGMENT_MIB"] = "9"
         # In a session of its own, it outlasts Ctrl-C for long enough to clean up.
         self._keeper = subprocess.Popen([sys.executable, "-I", str(pathlib.Path(__file__).with_name("_server_keeper.py")), binary, *flags],

@@ -27,7 +27,7 @@ record Administration(Engine engine) {
 
   private Message call(String path, Message request, Effect effect) {
     engine.checkOpen();
-    return Engine.onceSupported(() -> engine.call("/v1/" + path, request, effect));
+    return engine.call("/v1/" + path, request, effect);
   }
 
   /** Sends the parts of a purge or a retry, and adds up their tasks and their other count. */
@@ -59,7 +59,7 @@ record Administration(Engine engine) {
       engine.checkOpen();
       String after = found.isEmpty() ? "" : found.get(found.size() - 1).text(nameField);
       Message next = request.with(Message.of("count", Math.min(limit - found.size(), PAGE_SIZE), "after", after));
-      Message page = Engine.onceSupported(() -> engine.readPage("/v1/" + path, next, pin));
+      Message page = engine.readPage("/v1/" + path, next, pin);
       if (!found.addAll(page.messages(field)) || !page.flag("more") || found.size() >= limit) {
         return found;
       }

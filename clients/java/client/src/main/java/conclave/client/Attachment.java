@@ -10,9 +10,7 @@ import conclave.client.transport.Source;
 import conclave.client.wire.Codecs;
 import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.function.Consumer;
 
 /** Carries a session's operations and events at one server. Opening, renewing and closing are calls beside it. Callers hold the monitor. */
@@ -51,8 +49,6 @@ interface Attachment extends Source {
     private final StreamLiveness liveness;
     private final long session;
     private final Consumer<Request> call;
-    /** The unanswered requests that the oldest servers do not know, by sequence number. */
-    private final Map<Long, Request> newer = new HashMap<>();
 
     OnStream(Duplex stream, Message attach, Consumer<Request> call) {
       this.stream = stream;
@@ -71,8 +67,6 @@ interface Attachment extends Source {
       }
       if (request.kind().equals("cancel")) {
         stream.withdraw(request.body().number("operation"));
-      } else if (request.kind().equals("enqueue_many") || request.kind().equals("enqueue_with_headers")) {
-        newer.put(request.sequence(), request);
       }
       stream.send(request.sequence(), message, request.givesBack());
     }
@@ -80,7 +74,6 @@ interface Attachment extends Source {
     @Override
     public void withdraw(long sequence) {
       stream.withdraw(sequence);
-      newer.remove(sequence);
     }
 
     @Override
@@ -93,7 +86,8 @@ interface Attachment extends Source {
       if (stream.takeLargePiece()) {
         liveness.onLargePiece();
       }
-      for (byte[] bytes; (bytes = stream.poll()) != null; ) {
+      byte[] bytes = stream.poll();
+      if (bytes != null) {
         Message response = Codecs.SESSION_RESPONSE.decode(bytes);
         long sequence = response.number("sequence");
         if (response.has("kept") && response.message("kept").number("id") == 0) {
@@ -102,28 +96,16 @@ interface Attachment extends Source {
           stream.onAnswered(sequence);
         }
         liveness.onResponse(response);
-        Request request = newer.remove(sequence);
-        if (!response.has("error") || isForSession(response.message("error"), request)) {
-          return response;
+        if (response.has("error") && stream.needsLogin(response.message("error").text("reason"))) {
+          throw new NoAnswer(response.message("error").text("message"));
         }
+        return response;
       }
       // The answer to a ping would hide that an operation is stuck.
       if (stream.takePing() && silentSince() == Clock.NEVER) {
         stream.send(PING_ID, PING, true);
       }
       return null;
-    }
-
-    private boolean isForSession(Message error, Request newerRequest) throws NoAnswer {
-      if (stream.needsLogin(error.text("reason"))) {
-        throw new NoAnswer(error.text("message"));
-      }
-      if (newerRequest == null || !error.text("reason").equals("INVALID_REQUEST")) {
-        return true;
-      }
-      // Only JSON tells an invalid request from a server that is too old for it.
-      call.accept(newerRequest);
-      return false;
     }
 
     @Override

@@ -92,41 +92,32 @@ public final class Batch {
       listed.add(headers.isEmpty() ? fields : fields.set("headers", Headers.toWire(headers)));
     }
     Grant grant = guard;
-    // An older cluster drops the headers of enqueue_many, which is right only for those of the hook.
-    boolean needsHeaders = tasks.stream().anyMatch(task -> !task.headers.isEmpty());
-    // Older servers know only the plain operation.
-    boolean canBePlain = listed.size() == 1 && !isUnique && grant == null && !needsHeaders;
-    boolean isPlain = canBePlain && !listed.get(0).has("headers");
-    Message body = isPlain ? listed.get(0) : Message.of(
-        "tasks", listed, "if_absent", ifAbsent, "unique_for_ms", uniqueForMillis, "guards", grant == null ? List.of() : grant.keyGuards());
-    body.set("queue", queue);
-    if (isPlain && !tasks.get(0).isNamed) {
+    if (listed.size() == 1 && !tasks.get(0).isNamed && grant == null && !listed.get(0).has("headers")) {
+      Message body = listed.get(0).set("queue", queue);
       String series = tasks.get(0).name + " " + (call >>> Short.SIZE);
-      return new Enqueueing(all -> all.submitMergeable(body, series), listed, null, false);
+      return new Enqueueing(all -> all.submitMergeable(body, series), listed, null);
     }
-    String kind = isPlain ? "enqueue" : needsHeaders ? "enqueue_with_headers" : "enqueue_many";
-    return listed.isEmpty() ? waker -> List.of() : new Enqueueing(all -> all.submit(kind, body), listed, grant, canBePlain && !isPlain);
+    Message body = Message.of("queue", queue, "tasks", listed, "if_absent", ifAbsent, "unique_for_ms", uniqueForMillis,
+        "guards", grant == null ? List.of() : grant.keyGuards());
+    return listed.isEmpty() ? waker -> List.of() : new Enqueueing(all -> all.submit("enqueue_many", body), listed, grant);
   }
 
   private final class Enqueueing implements Steps<List<Enqueued>> {
-    private Function<Operations, Operation> submit;
-    private boolean canFallBack;
+    private final Function<Operations, Operation> submit;
     private final List<Message> listed;
     private final Grant grant;
     private final double startedAt = now();
-    private double retryAt = startedAt;
     private Steps<Message> attempt;
 
-    Enqueueing(Function<Operations, Operation> submit, List<Message> listed, Grant grant, boolean canFallBack) {
+    Enqueueing(Function<Operations, Operation> submit, List<Message> listed, Grant grant) {
       this.submit = submit;
-      this.canFallBack = canFallBack;
       this.listed = listed;
       this.grant = grant;
     }
 
     @Override
     public List<Enqueued> step(Waker waker) {
-      while (attempt != null || waker.hasCome(retryAt)) {
+      while (true) {
         try {
           if (attempt == null) {
             attempt = engine.monitor.get(() -> engine.session(0)).performing(submit);
@@ -134,14 +125,7 @@ public final class Batch {
           Message answer = attempt.step(waker);
           return answer == null ? null : resultsOf(listed, answer);
         } catch (RejectedException refusal) {
-          // On the stream, an older server takes an unknown operation for an invalid one.
-          if (canFallBack && List.of("NOT_YET", "INVALID_REQUEST").contains(refusal.reason())) {
-            fallBackToPlain();
-          } else if (!refusal.reason().equals("NOT_YET") || now() >= startedAt + Engine.FEATURE_LEVEL_TIMEOUT) {
-            throw grant != null && refusal.reason().equals("GUARD_FAILED") ? grant.refusal() : refusal;
-          } else {
-            retryAt = now() + Operations.RETRY_DELAY;
-          }
+          throw grant != null && refusal.reason().equals("GUARD_FAILED") ? grant.refusal() : refusal;
         } catch (LostException | NotAppliedException error) {
           // The session ended before the tasks were stored, so a new one can try again.
           if (now() >= startedAt + engine.settings.timeout()) {
@@ -150,16 +134,6 @@ public final class Batch {
         }
         attempt = null;
       }
-      return null;
-    }
-
-    /** A cluster that is too old for enqueue_many gets the task without the hook's headers. */
-    private void fallBackToPlain() {
-      Message task = listed.get(0);
-      Message body =
-          Message.of("queue", queue, "task", task.text("task"), "payload", task.bytes("payload"), "delay_ms", task.number("delay_ms"));
-      submit = all -> all.submit("enqueue", body);
-      canFallBack = false;
     }
   }
 

@@ -4,7 +4,6 @@ import static conclave.client.runtime.Clock.now;
 
 import conclave.client.core.Event.Ended;
 import conclave.client.core.Operation;
-import conclave.client.core.Operations;
 import conclave.client.core.Outcome;
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Steps;
@@ -116,8 +115,6 @@ class Claim implements Engine.Activity {
     private final double deadline;
     private final double waitUntil;
     private final int sessionNumber;
-    private final double startedAt = now();
-    private double retryAt = startedAt;
     private Attempt current;
 
     Claiming(double deadline, double waitUntil, int sessionNumber) {
@@ -128,7 +125,7 @@ class Claim implements Engine.Activity {
 
     @Override
     public Grant step(Waker waker) {
-      while (current != null || waker.hasCome(retryAt)) {
+      while (true) {
         if (current == null) {
           current = engine.monitor.get(() -> begin(deadline, waitUntil, sessionNumber));
           current.result().thenRun(waker);
@@ -142,7 +139,6 @@ class Claim implements Engine.Activity {
           retryOrThrow(error);
         }
       }
-      return null;
     }
 
     /** A grant may have been on its way while this process was paused, so it counts only once the session is renewed. */
@@ -161,10 +157,7 @@ class Claim implements Engine.Activity {
     }
 
     private void retryOrThrow(ConclaveException error) {
-      if (error.reason().equals("NOT_YET") && now() < Math.min(deadline, startedAt + Engine.FEATURE_LEVEL_TIMEOUT)) {
-        retryAt = now() + Operations.RETRY_DELAY;
-      } else if (error instanceof RejectedException || current.operation().wasQueued() || !current.session().core.hasEnded()
-          || now() >= deadline) {
+      if (error instanceof RejectedException || current.operation().wasQueued() || !current.session().core.hasEnded() || now() >= deadline) {
         // Only a claim that never had a place in the queue loses nothing by starting over with a new session.
         throw error;
       }

@@ -131,7 +131,7 @@ public final class ClientBuilder {
 
   /**
    * Sets the one hook that adds headers, such as a trace, to the map that it is given. It runs on the thread of each enqueue. If it fails
-   * or exceeds 2 KiB, or the cluster is below feature level 12, the task goes without them. A task's own headers take precedence.
+   * or exceeds 2 KiB, the task goes without them. A task's own headers take precedence.
    */
   public ClientBuilder injectHeaders(Consumer<Map<String, String>> hook) {
     injectHeaders = Objects.requireNonNull(hook);

@@ -97,7 +97,7 @@ public final class ConclaveService implements AutoCloseable {
 
   /**
    * Registers the function of a job, and declares the job's queue. All jobs share one session and the limit of {@link #jobWorker}, and take
-   * turns. Below feature level 12 there can be 32, of which the earlier ones have priority.
+   * turns.
    */
   public <A, R> ConclaveService job(Job<A, R> job, Job.Function<? super A, ? extends R> function) {
     Objects.requireNonNull(function, "function");
@@ -144,7 +144,7 @@ public final class ConclaveService implements AutoCloseable {
     }
     return registerFunction("queue", names.get(0), run -> {
       for (String queue : names) {
-        run.awaitDeclaration("queue", queue, same -> same.newDeclarer().declareBareQueue(queue));
+        run.awaitDeclaration("queue", queue, same -> same.newDeclarer().declareQueue(queue, QueueSettings.none()));
       }
       run.await(client -> client.work(names, options, run.wrap(String.join(", ", names), work)));
     });

@@ -11,7 +11,6 @@ import conclave.client.wire.Message;
 import conclave.client.wire.Reasons;
 import java.util.List;
 import java.util.Optional;
-import java.util.Set;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Future;
 import java.util.function.Supplier;
@@ -40,41 +39,23 @@ final class Declarer {
   void declareQueue(String queue, QueueSettings settings) throws InterruptedException {
     if (settings.paused().orElse(false)) {
       // A declaration never pauses, but a new queue can begin paused.
-      createQueue(queue, QueueSettings.none().paused(true));
+      declare(queue, "QUEUE_DIFFERS", () -> new Queues(engine).create(queue, QueueSettings.none().paused(true)))
+          .ifPresent(objection -> tolerate(queue, objection));
     }
-    if (!declareSettings("queue", queue, settings.fields)) {
-      // A cluster that is too old for declarations keeps no results either, which must not keep the service from working.
-      createQueue(queue, settings.withoutKeepResult());
-    }
-  }
-
-  /** This is for a queue that has only a worker, which creates it on an older cluster. */
-  void declareBareQueue(String queue) throws InterruptedException {
-    declareSettings("queue", queue, new Message());
-  }
-
-  private void createQueue(String queue, QueueSettings settings) throws InterruptedException {
-    declare(queue, "QUEUE_DIFFERS", () -> new Queues(engine).create(queue, settings)).ifPresent(objection -> tolerate(queue, objection));
+    declareSettings("queue", queue, settings.fields);
   }
 
   void declarePool(String pool, int shards, Pools.Settings settings) throws InterruptedException {
     Pools pools = new Pools(engine);
     // After a declaration, only the shards are left to create.
     Pools.Settings left = declareSettings("pool", pool, settings.fields) ? Pools.Settings.none() : settings;
-    Optional<ConclaveException> objection = declare(pool, "POOL_DIFFERS", () -> pools.create(pool, shards, left));
-    if (objection.isPresent()) {
-      // A tuned pool still gets its shards. Older servers compare all settings, so this names those that it has.
-      tolerate(pool, declare(pool, "POOL_DIFFERS", () -> {
-        Pools.Description found = pools.describe(pool);
-        pools.create(pool, shards, Pools.Settings.none().delay(found.delay()).rejoin(found.rejoin()));
-      }).orElse(objection.get()));
-    }
+    declare(pool, "POOL_DIFFERS", () -> pools.create(pool, shards, left)).ifPresent(objection -> tolerate(pool, objection));
   }
 
-  /** Has the servers apply what the code has changed. Returns false if they are too old for that, or the pool is being deleted. */
+  /** Has the servers apply what the code has changed. Returns false if the pool is being deleted. */
   private boolean declareSettings(String kind, String name, Message settings) throws InterruptedException {
     Message request = Message.of("name", name).with(kind.equals("queue") ? Message.of("settings", settings) : settings);
-    boolean isDeclared = declare(name, Set.of("NOT_YET", "POOL_DIFFERS"), () -> {
+    boolean isDeclared = declare(name, "POOL_DIFFERS", () -> {
       // Without settings there is nothing to defend, and a session would count against the namespace's limit.
       String others = sendDeclaration(kind, settings.fields().isEmpty() ? request : withDeclarer(request, false))
           .text("other_settings", "");
@@ -106,7 +87,6 @@ final class Declarer {
     }
   }
 
-  /** Unlike other calls, this does not wait for the feature level, which would delay each start on an older cluster. */
   private Message sendDeclaration(String kind, Message request) {
     return engine.call("/v1/" + kind + "/declare", request, Effect.IDEMPOTENT_WRITE);
   }
@@ -140,19 +120,15 @@ final class Declarer {
     withinTerm.awaitUninterruptibly();
   }
 
+  /** Tries until the cluster answers. Returns its refusal if that has the expected reason, and throws any other. */
   private Optional<ConclaveException> declare(String name, String expected, Runnable attempt) throws InterruptedException {
-    return declare(name, Set.of(expected), attempt);
-  }
-
-  /** Tries until the cluster answers. Returns its refusal if that has an expected reason, and throws any other. */
-  private Optional<ConclaveException> declare(String name, Set<String> expected, Runnable attempt) throws InterruptedException {
     Retries retries = new Retries("declare '" + name + "'");
     while (true) {
       try {
         attempt.run();
         return Optional.empty();
       } catch (RejectedException | NotAppliedException | UnknownOutcomeException error) {
-        if (expected.contains(error.reason())) {
+        if (expected.equals(error.reason())) {
           return Optional.of(error);
         }
         engine.checkOpen();

@@ -3,7 +3,6 @@ package conclave.client;
 import static conclave.client.runtime.Clock.now;
 
 import conclave.client.core.Event;
-import conclave.client.core.Operations;
 import conclave.client.core.Turns;
 import conclave.client.runtime.Monitor;
 import conclave.client.runtime.Steps;
@@ -20,12 +19,9 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.BiConsumer;
-import java.util.function.Supplier;
 
 /** The state of a client. It owns the sessions, and knows what must end before they are closed. */
 final class Engine {
-  /** NOT_YET is retried for this many seconds, because a new cluster takes a moment to raise its feature level. */
-  static final double FEATURE_LEVEL_TIMEOUT = 3;
   /** A session that was opened for a further holder of a lock is closed when it has been unused for this many seconds. */
   private static final double SPARE_SESSION_TIMEOUT = 10;
 
@@ -210,21 +206,6 @@ final class Engine {
       };
       threads.execute(() -> Threads.outlastFullHeap(shutDown));
       isShuttingDown = true;
-    }
-  }
-
-  /** Repeats a call that is refused because a new cluster has not raised its feature level yet. */
-  static <T> T onceSupported(Supplier<T> attempt) {
-    double giveUpAt = now() + FEATURE_LEVEL_TIMEOUT;
-    while (true) {
-      try {
-        return attempt.get();
-      } catch (RejectedException refusal) {
-        if (!refusal.reason().equals("NOT_YET") || now() >= giveUpAt) {
-          throw refusal;
-        }
-      }
-      Threads.pause(Operations.RETRY_DELAY);
     }
   }
 }

@@ -219,7 +219,7 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
       if (error instanceof NoAnswer end && end.isBehind()) {
         leave(0);
       } else if (error instanceof NoAnswer silence && silence.wasQuiet()) {
-        // The connection is dead, or the server is too old for heartbeats. Resuming elsewhere is cheap, and right in both cases.
+        // The connection is dead, or a proxy holds the heartbeats back. Resuming elsewhere is cheap, and right in both cases.
         failover.onSuccess();
         failover.advance();
         leave(0);

@@ -6,9 +6,6 @@ import java.util.Map;
 
 /** The one worker for all jobs of a service. Their queues take turns, and its session also declares them. */
 final class JobRunner extends QueueRunner {
-  /** Below feature level 12, a worker has at most this many queues. */
-  private static final int QUEUES_WITHOUT_TURNS_MAX = 32;
-
   record Entry(Job<?, ?> job, Work<Task, Exception> work) {}
 
   private final Map<String, Entry> jobs;
@@ -43,15 +40,7 @@ final class JobRunner extends QueueRunner {
       session.changed.awaitUninterruptibly(() -> isDraining || isDeclared, Clock.now() + Retries.DELAY);
       return;
     }
-    try {
-      super.register(session);
-    } catch (RejectedException refusal) {
-      if (refusal.reason().equals("INVALID_REQUEST") && jobs.size() > QUEUES_WITHOUT_TURNS_MAX) {
-        throw new RejectedException("NOT_YET", "a service with more than " + QUEUES_WITHOUT_TURNS_MAX
-            + " jobs needs feature level 12; upgrade all servers of the cluster (" + refusal.detail() + ")");
-      }
-      throw refusal;
-    }
+    super.register(session);
   }
 
   @Override

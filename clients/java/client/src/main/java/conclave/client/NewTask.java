@@ -48,7 +48,7 @@ public final class NewTask {
     return new NewTask(value, name, isNamed, Checks.millis("the delay", delay, Limits.TASK_DELAY_MAX), headers);
   }
 
-  /** Sets headers, whose names and values have up to 2 KiB together. Below feature level 12, the enqueue is rejected with NOT_YET. */
+  /** Sets headers, whose names and values have up to 2 KiB together. */
   public NewTask headers(Map<String, String> namesAndValues) {
     return new NewTask(value, name, isNamed, delayMillis, Headers.checked(namesAndValues));
   }

@@ -113,13 +113,8 @@ final class PoolRunner extends WorkRunner<Item> {
 
   @Override
   void onValue(Unit unit, Message item) {
-    Message known = unit.item;
-    if (item.number("revision") <= known.number("revision")) {
-      return;
-    }
-    unit.item = item;
-    // If an older server has assigned the item, only the value shows whether a full list brings a change.
-    if (known.has("revision") || item.flag("large") || !item.text("value").equals(known.text("value"))) {
+    if (item.number("revision") > unit.item.number("revision")) {
+      unit.item = item;
       Runnable passOn = () -> passOnValue(unit, item);
       engine.threads.execute(() -> Threads.outlastFullHeap(passOn));
     }

@@ -65,7 +65,7 @@ public final class Pools {
    * @param late the workers that were asked for items over a minute ago
    * @param movesPerMinute see {@link Pools#setPace}
    * @param weightedItems the number of items whose weight is not 1
-   * @param loads by worker, the sum of the weights of its items; zero from servers without weights
+   * @param loads by worker, the sum of the weights of its items
    */
   public record Details(Description description, List<WorkerTrouble> setAside, List<WorkerTrouble> late, long movesPerMinute,
       long weightedItems, Map<String, Long> loads) {}
@@ -189,9 +189,7 @@ public final class Pools {
 
   /** Returns the weights that are not 1. */
   public Map<String, Integer> itemWeights(String pool) {
-    // An older server lists all items.
     return calls.list("pool/items", Message.of("pool", Checks.name(pool), "weighted", true), "items", "item", Integer.MAX_VALUE).stream()
-        .filter(item -> item.number("weight") > 1)
         .collect(toUnmodifiableMap(item -> item.text("item"), item -> Math.toIntExact(item.number("weight"))));
   }
 

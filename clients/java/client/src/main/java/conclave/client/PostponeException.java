@@ -4,8 +4,7 @@ import conclave.client.wire.Limits;
 import java.time.Duration;
 
 /**
- * Throw this from the work on a task to have it run again later. That costs no attempt, and is no failure. Below feature level 10 it
- * counts as a {@link RetryAfterException}.
+ * Throw this from the work on a task to have it run again later. That costs no attempt, and is no failure.
  */
 public final class PostponeException extends RuntimeException {
   private static final long serialVersionUID = 1;

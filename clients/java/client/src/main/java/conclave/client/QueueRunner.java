@@ -14,7 +14,6 @@ sealed class QueueRunner extends WorkRunner<Task> permits JobRunner {
   private final Prefetcher prefetcher;
   private final boolean prefetches;
   private final double runMax;
-  private boolean hasWarnedOfPostponing;
 
   QueueRunner(Engine engine, List<String> queues, QueueOptions options, Work<? super Task, ?> work) {
     this(engine, queues, false, options, work);
@@ -97,22 +96,6 @@ sealed class QueueRunner extends WorkRunner<Task> permits JobRunner {
       return done;
     }
     return result.size() > Limits.TASK_RESULT_BYTES_MAX ? done.set("result_too_large", true) : done.set("result", result.toArray());
-  }
-
-  @Override
-  Report insteadOf(Report refused, Ended refusal) {
-    // On the stream, an older server takes an unknown operation for an invalid one.
-    if (!refused.kind().equals("postpone") || !List.of("NOT_YET", "INVALID_REQUEST").contains(refusal.reason())) {
-      return null;
-    }
-    if (!hasWarnedOfPostponing) {
-      hasWarnedOfPostponing = true;
-      Threads.LOG.log(System.Logger.Level.WARNING,
-          "Conclave: the cluster cannot postpone a task, which needs feature level 10, so that costs an attempt: " + refusal.message());
-    }
-    Message body = refused.body();
-    return new Report("failed", Message.of("queue", body.text("queue"), "task", body.text("task"), "token", body.number("token"),
-        "error", "the task was postponed", "retry_after_ms", body.number("delay_ms")));
   }
 
   /** The work may have put its task again itself, so it is not disturbed. Its guard fails from now on. */

@@ -95,7 +95,7 @@ public final class QueueSettings {
     return read("unique_for_ms", QueueSettings::millis);
   }
 
-  /** Sets how long a task that is done is remembered with its result. By default it is not. This needs feature level 12. */
+  /** Sets how long a task that is done is remembered with its result. By default it is not. */
   public QueueSettings keepResult(Duration value) {
     return with("keep_result_ms", Checks.millis("keepResult", value, Limits.TASK_DELAY_MAX));
   }
@@ -107,16 +107,6 @@ public final class QueueSettings {
 
   boolean keepsResults() {
     return fields.number("keep_result_ms") > 0;
-  }
-
-  QueueSettings withoutKeepResult() {
-    Message others = new Message();
-    fields.fields().forEach((field, value) -> {
-      if (!field.equals("keep_result_ms")) {
-        others.set(field, value);
-      }
-    });
-    return new QueueSettings(others);
   }
 
   /** Sets whether no task is handed out. */

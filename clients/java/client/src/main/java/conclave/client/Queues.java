@@ -109,28 +109,13 @@ public final class Queues {
 
   /** Declares a queue, and returns whether it is new. It is rejected with QUEUE_DIFFERS if it exists with other settings. */
   public boolean create(String queue, QueueSettings settings) {
-    checkSupported(queue, settings);
     return !calls.callIdempotent("queue/create", Message.of("name", Checks.name(queue), "settings", settings.fields)).flag("existed");
   }
 
   /** Changes the settings that are given, and returns all of them. */
   public QueueSettings update(String queue, QueueSettings settings) {
-    checkSupported(queue, settings);
     return new QueueSettings(calls.callIdempotent("queue/update", Message.of("name", Checks.name(queue), "settings", settings.fields))
         .message("settings"));
-  }
-
-  /** An older server would ignore the setting for results, but it refuses a question about one. */
-  private void checkSupported(String queue, QueueSettings settings) {
-    if (settings.keepsResults()) {
-      try {
-        calls.call("queue/outcome", Message.of("queue", Checks.name(queue), "task", "any"));
-      } catch (RejectedException refusal) {
-        if (refusal.reason().equals("NOT_YET")) {
-          throw new RejectedException("NOT_YET", "the cluster cannot keep results yet: " + refusal.detail());
-        }
-      }
-    }
   }
 
   /** Describes a queue. */

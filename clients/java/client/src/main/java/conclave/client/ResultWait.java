@@ -109,9 +109,6 @@ final class ResultWait implements Steps<Bytes> {
   }
 
   private boolean mayPass(ConclaveException error) {
-    if (error.reason().equals("NOT_YET")) {
-      return now() < startedAt + Engine.FEATURE_LEVEL_TIMEOUT;
-    }
     return now() < deadline && (error instanceof NotAppliedException || engine.cluster.waitsOut(error));
   }
 

@@ -85,11 +85,7 @@ public final class Schedules {
 
   private boolean declare(String name, ScheduleSettings settings, boolean replace) {
     Message request = Message.of("name", Checks.name(name), "settings", settings.timeZone(settings.timeZone()).fields, "replace", replace);
-    Message created = calls.callIdempotent("schedule/create", request);
-    if (!settings.startWithin().isZero() && !created.message("schedule").message("settings").has("start_within_ms")) {
-      throw new RejectedException("NOT_YET", "the server is too old for startWithin, and has stored the schedule without it");
-    }
-    return !created.flag("existed");
+    return !calls.callIdempotent("schedule/create", request).flag("existed");
   }
 
   private void setPaused(String name, boolean paused) {

@@ -10,7 +10,6 @@ import conclave.client.core.Assignments;
 import conclave.client.core.Event;
 import conclave.client.core.Event.Ended;
 import conclave.client.core.Operation;
-import conclave.client.core.Outcome;
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.InterruptWatch;
 import conclave.client.runtime.Threads;
@@ -129,11 +128,6 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
   boolean takeSlot(Semaphore free, Unit unit) {
     free.acquireUninterruptibly();
     return true;
-  }
-
-  /** Returns what must be sent in place of a report that the cluster has refused, or null. The caller holds the monitor. */
-  Report insteadOf(Report refused, Ended refusal) {
-    return null;
   }
 
   Report giveBack(Unit unit) {
@@ -513,12 +507,6 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
 
   private void send(Unit unit, Report report, Timer.Alarm giveUp) {
     unit.session.startSoon(unit.session.operations.submit(report.kind(), report.body())).thenAccept(ended -> {
-      Report other = ended.outcome() == Outcome.REJECTED ? insteadOf(report, ended) : null;
-      if (other != null) {
-        // The session is in the middle of a change.
-        engine.threads.at(now(), () -> engine.monitor.run(() -> send(unit, other, giveUp)));
-        return;
-      }
       // After any other outcome the event stream reports a loss, or the session has ended.
       if (ended.isDone()) {
         unit.assignments.onReturned(unit.id, ended.answer().number("revision"));

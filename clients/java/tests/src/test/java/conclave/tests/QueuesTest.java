@@ -3,6 +3,7 @@ package conclave.tests;
 import static conclave.tests.Support.eventually;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import conclave.client.Batch;
@@ -13,6 +14,7 @@ import conclave.client.Pools;
 import conclave.client.PostponeException;
 import conclave.client.QueueOptions;
 import conclave.client.QueueSettings;
+import conclave.client.RejectedException;
 import conclave.junit.ConclaveExtension;
 import java.time.Duration;
 import java.util.List;
@@ -43,19 +45,10 @@ class QueuesTest {
   }
 
   @Test
-  void postponingIsARetryAtAnOlderServer() throws Exception {
-    try (Http1Proxy older = new Http1Proxy(conclave.endpoints(), piece -> piece.replace("queue/postpone", "queue/nonsense"))) {
-      assertEquals("[1, 2, 3] 1", postponeTwice(older.endpoint(), "postponed-in-vain"));
-    }
-  }
-
-  @Test
-  void theHooksHeadersAreDroppedAtAServerWithoutEnqueueMany() throws Exception {
-    try (Http1Proxy older = new Http1Proxy(conclave.endpoints(), piece -> piece.replace("queue/enqueue_many", "queue/nonsense_abc"));
-        ConclaveClient client = conclave.builder().endpoints(older.endpoint()).injectHeaders(headers -> headers.put("a", "b")).build()) {
-      client.enqueue("too-old", NewTask.of("value").named("t"));
-      assertEquals("value", client.get("too-old/t").orElseThrow().value().text());
-      assertTrue(client.queues().taskDetails("too-old", "t").headers().isEmpty());
+  void aCallThatTheServerDoesNotKnowIsNotYet() throws Exception {
+    try (Http1Proxy renaming = new Http1Proxy(conclave.endpoints(), piece -> piece.replace("queue/enqueue_many", "queue/nonsense_abc"));
+        ConclaveClient client = conclave.builder().endpoints(renaming.endpoint()).build()) {
+      assertEquals("NOT_YET", assertThrows(RejectedException.class, () -> client.enqueue("too-old", NewTask.of("").named("t"))).reason());
     }
   }
 

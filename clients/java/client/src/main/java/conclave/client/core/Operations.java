@@ -390,9 +390,6 @@ public final class Operations {
     }
     if (operation.parts != null && operation.attemptsInDoubt == 0) {
       split(now, operation, reason, message);
-    } else if (operation.kind.equals("postpone") && reason.equals("NOT_YET")) {
-      // The worker gives the task back in another way.
-      finish(operation, Outcome.REJECTED, reason, message);
     } else if (Reasons.TRANSIENT.contains(reason)
         || (GIVING_BACK.contains(operation.kind) && !Reasons.NOTHING_TO_GIVE_BACK.contains(reason))) {
       retryLater(now, operation, reason, message);

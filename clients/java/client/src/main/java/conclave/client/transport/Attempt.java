@@ -135,9 +135,8 @@ public final class Attempt implements Waiting.Pending<Message>, Source {
 
   /** Returns false if it has to wait. */
   private boolean send() throws NoAnswer {
-    if (post.path().equals(CLOSE_PATH) && !isRepeated) {
-      // A close needs only the session's secret, so it waits for no login. Servers up to 0.6 refuse that, and the
-      // repeat has a token.
+    if (post.path().equals(CLOSE_PATH)) {
+      // A close needs only the session's secret, so it waits for no login.
       token = Objects.requireNonNullElse(cluster.login().knownToken(), "");
     } else if (!isLogin()) {
       login = login == null ? cluster.login().token(endpoint) : login;

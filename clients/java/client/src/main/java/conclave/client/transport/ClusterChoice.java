@@ -26,7 +26,7 @@ import java.util.concurrent.LinkedBlockingQueue;
  * the client moves on only if its cluster is no longer live, as after a restore.
  */
 final class ClusterChoice {
-  /** The status is zero if the endpoint could not be reached, and 404 if it is too old to know the question. */
+  /** The status is zero if the endpoint could not be reached. */
   record Answer(Endpoint endpoint, int status, ClusterName name, boolean hasLeader, String voter, long voters,
       String replacedLeader) {
     Answer(Endpoint endpoint, int status) {
@@ -145,13 +145,12 @@ final class ClusterChoice {
       return "the endpoints belong to different clusters, which could both grant a lock: " + candidates.get(0) + ", and "
           + candidates.get(1) + ". Stop the wrong cluster, or name the right one in CONCLAVE_CLUSTER_ID";
     }
-    // An older server does not know the question, and ignores the cluster's name.
-    isMade |= !candidates.isEmpty() || answers.values().stream().anyMatch(answer -> answer.status() == 404);
+    isMade |= !candidates.isEmpty();
     for (Found cluster : candidates) {
       chosen = cluster.name();
       hasFoundCluster = true;
       for (Answer answer : answers.values()) {
-        if (cluster.hasLeader() && answer.status() != 404 && !(answer.hasLeader() && cluster.answers().contains(answer))) {
+        if (cluster.hasLeader() && !(answer.hasLeader() && cluster.answers().contains(answer))) {
           skipped.put(answer.endpoint(), "it has no quorum, or belongs to another cluster");
         }
       }

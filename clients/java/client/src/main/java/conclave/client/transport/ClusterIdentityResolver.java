@@ -16,7 +16,7 @@ final class ClusterIdentityResolver {
     this.http = http;
   }
 
-  /** Completes the chosen name, which may be empty. It stays as it is if the server is too old, or a proxy refuses the question. */
+  /** Completes the chosen name, which may be empty. It stays as it is if a proxy refuses the question. */
   CompletableFuture<String> complete(Endpoint endpoint, String header) {
     ClusterName chosen = ClusterName.parse(header);
     if (chosen != null && chosen.generation() != 0) {

@@ -206,7 +206,7 @@ final class ConnectionPool {
     }
   }
 
-  /** An older server, or a proxy, has refused a batch as such. Its calls and later ones go to their own routes. */
+  /** A proxy has refused a batch as such. Its calls and later ones go to their own routes. */
   void onNoBatches(Lane lane, List<Exchange> refused) {
     http.pauseBatches();
     for (int i = refused.size() - 1; i >= 0; i--) {

@@ -11,10 +11,8 @@ import java.util.regex.Pattern;
 public final class Refusals {
   static final String ANSWER_TOO_LARGE = "APPLIED_BUT_ANSWER_TOO_LARGE";
 
-  /** These came with feature level 6 or later. A server that lacks them keeps the cluster below it, so no other one would help. */
-  private static final Set<String> NEWER_PATHS = Set.of("/v1/pool/update", "/v1/pool/retry", "/v1/queue/enqueue_many", "/v1/queue/create",
-      "/v1/queue/update", "/v1/queue/task", "/v1/queue/cancel", "/v1/queue/purge_some", "/v1/pool/tune", "/v1/queue/postpone",
-      "/v1/pool/declare", "/v1/queue/declare", "/v1/queue/enqueue_with_headers", "/v1/queue/outcome");
+  /** How a server answers a route that it lacks, alone and in a batch. A proxy that has lost its route uses other words. */
+  private static final Set<String> UNKNOWN_ROUTE = Set.of("HTTP 404: not found", "no such route");
 
   /** A proxy's page has no code, or none of gRPC's. A request that is too large for it will always be. */
   static final Pattern ERROR_PAGE = Pattern.compile("HTTP_(?!413$)|GRPC_(?!([1-9]|1[0-6])$)");
@@ -51,11 +49,10 @@ public final class Refusals {
     }
     boolean hasCode = response.has("code");
     if (status == 404 && !hasCode) {
-      if (NEWER_PATHS.contains(path)) {
+      if (UNKNOWN_ROUTE.contains(text) && path.startsWith("/v1/")) {
         return new RejectedException("NOT_YET", "the server is too old for " + path + "; upgrade all servers of the cluster");
       }
-      throw new NoAnswer(
-          "it does not serve " + path + ", so it is the port of --ops-listen, an older Conclave or another program");
+      throw new NoAnswer("it does not serve " + path + ", so it is a proxy without that route, or another program");
     }
     if (status < 400 || status >= 499 || status == 408 || (status == 429 && !hasCode)) {
       throw new NoAnswer(text);

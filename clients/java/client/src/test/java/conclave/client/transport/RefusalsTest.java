@@ -30,7 +30,9 @@ class RefusalsTest {
 
   @Test
   void aServerWithoutANewerRouteIsTooOld() throws NoAnswer {
-    assertEquals("NOT_YET", Refusals.read("/v1/queue/purge_some", 404, new Message()).reason());
-    assertEquals("NOT_YET", Refusals.read("/v1/pool/tune", 404, new Message()).reason());
+    for (String text : List.of("HTTP 404: not found", "no such route")) {
+      assertEquals("NOT_YET", Refusals.read("/v1/session/break", 404, Message.of("message", text)).reason());
+    }
+    assertThrows(NoAnswer.class, () -> Refusals.read("/v1/session/break", 404, Message.of("message", "from a proxy")));
   }
 }
