@@ -110,3 +110,8 @@ class Causes(IsolatedScenario):
         self.check(user, "ended", "", "lock", times=1)
         self.check(self.driver(), "rejected", "UNAUTHENTICATED", "lock")
         self.check(self.driver(password="wrong"), "rejected", "UNAUTHENTICATED", "put")
+
+    def test_a_watch_ends_at_a_refusal_that_no_login_can_cure(self):
+        self.own_cluster()
+        self.insist("namespace/create", name="team", closed=True)
+        self.check(self.driver(password=PASSWORD), "rejected", "NAMESPACE_CLOSED", "watch", name="team/group")

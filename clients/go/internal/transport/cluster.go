@@ -279,6 +279,7 @@ type Stream struct {
 	path, token string
 	connection  *connection
 	stop        func() bool
+	logIn       func() (token string, err error)
 	lines       *bufio.Scanner
 }
 
@@ -293,7 +294,7 @@ func (c *Cluster) OpenStream(ctx context.Context, server *Server, call Call) (*S
 		return nil, err
 	}
 	s := &Stream{HasToken: h.token != "", cluster: c, path: call.Path, token: h.token, connection: connection,
-		stop: context.AfterFunc(ctx, connection.close)}
+		stop: context.AfterFunc(ctx, connection.close), logIn: func() (string, error) { return c.currentToken(ctx, server) }}
 	connection.giveUpAfter(call.Timeout)
 	response, err := connection.send(request{call.Path, call.Body, h})
 	if err != nil {
@@ -341,10 +342,16 @@ func (s *Stream) Close() {
 
 func (s *Stream) refusal(status int, body []byte) error {
 	err := s.cluster.refusal(s.path, status, body)
-	if s.cluster.shouldLogInAgain(s.token, err) {
-		return &NoAnswer{Message: err.Error()}
+	if !s.cluster.shouldLogInAgain(s.token, err) {
+		return err
 	}
-	return err
+	// If access control is still off, the next stream would be refused in the same way.
+	if s.token == "" {
+		if token, failure := s.logIn(); token == "" && failure == nil {
+			return err
+		}
+	}
+	return &NoAnswer{Message: err.Error()}
 }
 
 // Encode marshals a request, which consists of types that cannot fail.

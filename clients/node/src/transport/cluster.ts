@@ -80,8 +80,11 @@ export class Cluster {
       return await this.postAs(token, server, call, signal);
     } catch (error) {
       if (!this.login.isCuredByLogin(token, refusedWith(error))) throw error;
-      if (call.onMessage) throw new NotSent(messageOf(error)); // Its owner must first see how far the stream has come.
-      return this.postAs(await this.login.currentToken(server, signal), server, call, signal);
+      const newToken = await this.login.currentToken(server, signal);
+      if (!call.onMessage) return this.postAs(newToken, server, call, signal);
+      // If access control is still off, the next stream would be refused in the same way.
+      if (token === "" && newToken === "") throw error;
+      throw new NotSent(messageOf(error)); // Its owner must first see how far the stream has come.
     }
   }
 

@@ -207,7 +207,8 @@ class Cluster:
                     self._on_answer(server, pin)
                     yield line["result"]
         except Rejected as error:
-            if not self._should_log_in_again(token, error):
+            # If access control is still off, the next stream would be refused in the same way.
+            if not self._should_log_in_again(token, error) or not (token or await self._current_token(server)):
                 raise
             raise NoAnswer(error.message) from None
         finally:

@@ -27,6 +27,7 @@ public final class Attempt implements Waiting.Pending<Message>, Source {
   private String token = "";
   private String clusterName = "";
   private boolean isRepeated;
+  private boolean hasBegun;
   private Exchange exchange;
   /** Why the request could not be sent, or null. */
   private Exception failure;
@@ -66,6 +67,7 @@ public final class Attempt implements Waiting.Pending<Message>, Source {
         if (post.pin() != null) {
           post.pin().onAnswer(clusterName);
         }
+        hasBegun = true;
         return isStream ? message.message("result") : message;
       }
       RejectedException refusal = Refusals.read(post.path(), reply.status(), message);
@@ -77,7 +79,8 @@ public final class Attempt implements Waiting.Pending<Message>, Source {
       if (isLogin() || isRepeated || !cluster.login().onRefusal(token, refusal)) {
         throw refusal;
       }
-      if (isStream) {
+      // Access control may still be off. A new attempt would then be refused in the same way, and so on for ever.
+      if (isStream && (hasBegun || !token.isEmpty())) {
         throw new NoAnswer(refusal.detail());
       }
       isRepeated = true;
