@@ -56,6 +56,6 @@ class PinCheck:
             return error
         finally:
             del self._questions[pool.endpoint]
-        if answer and answer.get("has_leader"):
+        if answer.get("has_leader"):
             self._identified = cluster_in(answer)
         return cluster_in(answer)

@@ -127,7 +127,7 @@ class ConnectionPool:
         except (OSError, NoAnswer) as error:
             raise NotSent(describe(error)) from error
 
-    async def identify(self, timeout: float) -> Message | None:
+    async def identify(self, timeout: float) -> Message:
         """Asks on a connection that nothing else is using. Raises NoAnswer."""
         connection = await self.take()
         try:

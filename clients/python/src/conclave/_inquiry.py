@@ -106,7 +106,7 @@ class Inquiry:
         except NoAnswer:
             report.had_leader_at = -math.inf
         else:
-            self._note(endpoint, report, answer or {})
+            self._note(endpoint, report, answer)
         finally:
             report.question = None
 
