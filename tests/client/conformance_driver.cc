@@ -386,13 +386,15 @@ class Driver {
 
   void watch(const std::string& name) {
     json members = json::object();
-    const GroupWatch watching = client_.watch_group(name, [&](const GroupChange& change) {
+    const auto on_change = [&](const GroupChange& change) {
       if (change.whole) members.clear();
       for (const Member& member : change.left) members.erase(member.name);
       for (const Member& member : change.joined) members[member.name] = member.value;
       for (const Member& member : change.changed) members[member.name] = member.value;
       tell("view", name, {{"members", members}});
-    });
+    };
+    const GroupWatch watching =
+        client_.watch_group(name, on_change, {.on_error = [&](const Error& error) { tell_failure(name, error); }});
     wait_until_closing();
   }
 
