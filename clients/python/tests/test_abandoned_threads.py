@@ -1,8 +1,9 @@
-"""Cancelled work keeps what it holds until the threads that it was awaiting have ended."""
+"""Stopped work keeps what it holds until the threads that it was awaiting have ended."""
 import asyncio
 import concurrent.futures
 import contextlib
 import threading
+import time
 
 import anyio.to_thread
 import asgiref.sync
@@ -51,6 +52,30 @@ async def in_task_group(function):
         group.create_task(asyncio.to_thread(function))
 
 
+async def in_wait(function):
+    await asyncio.wait([asyncio.create_task(asyncio.to_thread(function))])
+
+
+async def in_as_completed(function):
+    for result in asyncio.as_completed([asyncio.to_thread(function)]):
+        await result
+
+
+def check_until_lost(held):
+    give_up_at = time.monotonic() + 2 * LIMIT
+    while time.monotonic() < give_up_at:
+        held.check()
+        time.sleep(0.01)
+
+
+async def under_lock(client, function):
+    async with client.lock("l") as held:
+        await function(held)
+
+
+KINDS = {"lock": under_lock, "term": lambda client, function: client.elect("e", function),
+         "item": lambda client, function: client.serve("p", function), "task": lambda client, function: client.work("q", function)}
+
 WAYS = {
     "to_thread": asyncio.to_thread,
     "our to_thread": aio.to_thread,
@@ -59,6 +84,10 @@ WAYS = {
     "gather": lambda function: asyncio.gather(asyncio.sleep(LIMIT), asyncio.to_thread(function)),
     "task group": in_task_group,
     "wait_for in time": lambda function: asyncio.wait_for(asyncio.to_thread(function), LIMIT),
+    "wait": in_wait,
+    "wait for a call": lambda function: asyncio.wait([asyncio.get_running_loop().run_in_executor(None, function)]),
+    "as_completed": in_as_completed,
+    "anyio, abandoning": lambda function: anyio.to_thread.run_sync(function, abandon_on_cancel=True),
     "anyio": anyio.to_thread.run_sync,
     "django": lambda function: asgiref.sync.sync_to_async(function)(),
 }
@@ -94,17 +123,12 @@ def test_a_lock_is_kept_when_its_client_closes(site, step, caplog, run, way):
         eventually(lambda: "a thread that it awaited is still running" in caplog.text)
 
 
-@pytest.mark.parametrize("kind", ["lock", "term", "item", "task"])
+@pytest.mark.parametrize("kind", KINDS)
 def test_nothing_passes_on_while_the_thread_of_a_cancelled_call_runs(site, client, step, kind):
     client.create_pool("p", shards=1)
     client.enqueue("q", "")
 
-    async def lock(own, function):
-        async with own.lock("l") as held:
-            await function(held)
-
-    call = {"lock": lock, "term": lambda own, function: own.elect("e", function), "item": lambda own, function: own.serve("p", function),
-            "task": lambda own, function: own.work("q", function)}[kind]
+    call = KINDS[kind]
 
     async def main():
         taken_over = asyncio.Event()
@@ -128,6 +152,113 @@ def test_nothing_passes_on_while_the_thread_of_a_cancelled_call_runs(site, clien
                 successor.cancel()
                 await asyncio.wait([holder, successor])
             assert holder.cancelled()
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("to_thread", [asyncio.to_thread, aio.to_thread], ids=["asyncio", "ours"])
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_cancellation_from_outside_reaches_the_thread(site, client, kind, to_thread):
+    client.create_pool("p", shards=1)
+    client.enqueue("q", "")
+    has_begun, seen = threading.Event(), []
+
+    def loop(held):
+        has_begun.set()
+        try:
+            check_until_lost(held)
+        except conclave.Lost as error:
+            client.put("k", "still held", guard=held)
+            seen.append(error.reason)
+
+    async def main():
+        async with aio.connect(ttl=2 * LIMIT) as own:
+            holder = asyncio.create_task(KINDS[kind](own, lambda held: to_thread(loop, held)))
+            assert await asyncio.to_thread(has_begun.wait, LIMIT)
+            holder.cancel()
+            await asyncio.wait([holder], timeout=LIMIT)
+            # The cluster recalls the items of a worker that ends.
+            assert holder.cancelled() and (seen == ["CANCELLED"] or (kind, seen) == ("item", ["WANTED"]))
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("fan", ["gather", "anyio", "task group"])
+@pytest.mark.parametrize("kind", ["lock", "term", "item"])
+def test_nothing_passes_on_when_one_of_two_threads_stops(site, client, step, kind, fan):
+    client.create_pool("p", shards=1)
+    has_stopped = threading.Event()
+
+    def loop(held):
+        try:
+            check_until_lost(held)
+        finally:
+            has_stopped.set()
+
+    async def work(held):
+        if fan == "task group":
+            async with asyncio.TaskGroup() as group:
+                group.create_task(asyncio.to_thread(loop, held))
+                group.create_task(asyncio.to_thread(step.run))
+        else:
+            to_thread = asyncio.to_thread if fan == "gather" else anyio.to_thread.run_sync
+            await asyncio.gather(to_thread(loop, held), to_thread(step.run))
+
+    async def main():
+        taken_over = asyncio.Event()
+
+        async def take_over(held):
+            taken_over.set()
+            await held.wait()
+
+        async with aio.connect(ttl=30) as first, aio.connect(ttl=30) as second:
+            holder = asyncio.create_task(KINDS[kind](first, work))
+            await step.begin()
+            successor = asyncio.create_task(KINDS[kind](second, take_over))
+            try:
+                if kind == "item":
+                    first.drain()
+                else:
+                    site.ask("lock/request_release", name="l" if kind == "lock" else "e")
+                assert await asyncio.to_thread(has_stopped.wait, LIMIT)
+                await asyncio.sleep(2 * PAUSE)
+                assert not taken_over.is_set()
+                step.may_end.set()
+                await asyncio.wait_for(taken_over.wait(), LIMIT)
+            finally:
+                step.may_end.set()
+                holder.cancel()
+                successor.cancel()
+                await asyncio.gather(holder, successor, return_exceptions=True)
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("way", ["after a TTL", "cancelled again", "anyio's scope"])
+def test_the_caller_may_go_on_while_the_lock_waits_for_the_thread(site, step, way):
+    scopes = []
+
+    async def hold(client):
+        with anyio.CancelScope() as scope:
+            scopes.append(scope)
+            await under_lock(client, lambda _: asyncio.to_thread(step.run))
+
+    async def main():
+        async with aio.connect(ttl=4 if way == "after a TTL" else 2 * LIMIT) as client:
+            holder = asyncio.create_task(hold(client))
+            await step.begin()
+            (scopes[0] if way == "anyio's scope" else holder).cancel()
+            if way == "cancelled again":
+                assert await is_running(holder)
+                holder.cancel()
+            await asyncio.wait([holder], timeout=LIMIT / 2)
+            await asyncio.sleep(PAUSE)
+            try:
+                assert holder.done() and len(site.claims("l")) == 1
+            finally:
+                step.may_end.set()
+            async with client.lock("l"):
+                pass
 
     asyncio.run(main())
 

@@ -1,22 +1,26 @@
-"""Keeps a lock, term, item or task until the threads have ended whose await a cancellation of its work has abandoned.
+"""Keeps a lock, term, item or task until the threads have ended that its work was awaiting when it was stopped.
 
-A cancelled asyncio.to_thread() returns at once while its function goes on, which would then overlap with the next holder. asyncio has no
-hook for this, and no way to read a loop's default executor. But asyncio.to_thread(), Django's sync_to_async() and most libraries call
-the loop's run_in_executor(), so that method is wrapped. A context variable tells it under which grants it is called.
+A cancelled asyncio.to_thread() returns at once while its function goes on, and so does gather() when one of its threads raises Lost.
+The threads would then overlap with the next holder. asyncio has no hook for this, and no way to read a loop's default executor. But
+asyncio.to_thread(), Django's sync_to_async() and most libraries call the loop's run_in_executor(), so that method is wrapped. A context
+variable tells it under which grants it is called.
 """
 import asyncio
 import concurrent.futures
 import contextvars
 import functools
 import inspect
+import math
 import socket
 import sys
 import threading
 from collections.abc import Callable
 from typing import Any, ParamSpec, TypeVar
 
+from ._errors import Lost
 from ._grant import Grant
 from ._log import log
+from ._runtime import now
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -30,14 +34,44 @@ _watches: contextvars.ContextVar[tuple["ThreadWatch", ...]] = contextvars.Contex
 class _Call:
     """One call of run_in_executor(). `work` is done when its function has ended, or will never begin."""
 
-    def __init__(self, awaited: asyncio.Future[Any], work: concurrent.futures.Future[Any]) -> None:
-        self.awaited = awaited
+    def __init__(self, awaited: asyncio.Future[Any], work: concurrent.futures.Future[Any], watches: list["ThreadWatch"]) -> None:
         self.work = work
-        self.caller = asyncio.current_task(awaited.get_loop())
+        self._awaited = awaited
+        self._watches = watches
+        self._caller = asyncio.current_task(awaited.get_loop())
+        # asyncio.wait() leaves no trace on its tasks once it is cancelled.
+        self._was_caller_awaited = self._caller is not None and _is_awaited(self._caller)
+        for watch in watches:
+            watch.calls.add(self)
+        awaited.add_done_callback(self._forget_unless_abandoned)
+
+    def belongs_to(self, task: asyncio.Task[Any] | None) -> bool:
+        """Returns False for the call of a background task, which the work has neither awaited nor cancelled."""
+        caller = self._caller
+        return (caller is None or caller is task or self._was_caller_awaited or _is_awaited(caller) or caller.cancelling() > 0
+                or self._awaited.cancelled())
+
+    def _forget_unless_abandoned(self, _: object = None) -> None:
+        """The function's own asyncio.timeout() cancels the task too, but takes that back. Its thread is then the function's affair."""
+        if self._awaited.cancelled() and not self.work.done() and any(watch.is_stopping for watch in self._watches):
+            self._awaited.get_loop().call_later(LOOK_INTERVAL, self._forget_unless_abandoned)
+        else:
+            for watch in self._watches:
+                watch.calls.discard(self)
+
+
+def _is_awaited(future: asyncio.Future[Any]) -> bool:
+    """Returns whether a task, gather(), wait() or the like waits for the future. asyncio has no public way to ask before Python 3.14."""
+    return any(isinstance(getattr(callback, "__self__", None), asyncio.Task)
+               or getattr(callback, "__module__", None) in ("asyncio.tasks", "asyncio.taskgroups")
+               for callback, _ in getattr(future, "_callbacks", None) or ())
 
 
 class ThreadWatch:
-    """Follows the threads that the current task, and the tasks that it makes, start from now on. Only the task's loop uses it."""
+    """Follows the threads that the current task, and the tasks that it makes, start from now on. Only the task's loop uses it.
+
+    If the work is stopped, it leaves those that still run in the grant's `threads`.
+    """
 
     def __init__(self, grant: Grant) -> None:
         task = asyncio.current_task()
@@ -45,79 +79,99 @@ class ThreadWatch:
         self._grant = grant
         self._task: asyncio.Task[Any] | None = task
         self._earlier_cancellations = task.cancelling()
-        self._calls: set[_Call] = set()
-        # The library has cancelled the task. That counts even if the function then calls uncancel().
-        self.has_cancelled = False
+        self._was_stopped = False
+        self.calls: set[_Call] = set()
+        # The function has ended, so there is nothing left to cancel.
+        self.is_waiting = False
         loop = task.get_loop()
         if not isinstance(loop.run_in_executor, _RunInExecutor):
             loop.run_in_executor = _RunInExecutor(loop.run_in_executor)  # type: ignore[method-assign, assignment]
         # The variable is never reset, because a block may end in another context than it has begun in.
         _watches.set((*_open_watches(), self))
 
-    async def __aenter__(self) -> None:
+    def __enter__(self) -> None:
         pass
 
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        try:
-            await self.wait(kind)
-        finally:
-            self._task = None
-            self._calls.clear()
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        self._note_threads(error)
+        self._task = None
+        self.calls.clear()
 
     @property
     def is_open(self) -> bool:
         return self._task is not None
 
-    def add(self, call: _Call) -> None:
-        self._calls.add(call)
-        call.awaited.add_done_callback(lambda _: self._forget_unless_abandoned(call))
+    @property
+    def is_stopping(self) -> bool:
+        if self._task is None:
+            return self._was_stopped
+        return self._task.cancelling() > self._earlier_cancellations or self._grant.was_told_to_stop or self._grant.ending() is not None
 
-    async def wait(self, kind: type[BaseException] | None, *_: object) -> None:
-        """Takes the arguments of __aexit__(), and returns when no abandoned thread runs. A further cancellation is raised only then."""
-        # A coroutine whose loop was closed cannot await, and a forked child has none of the threads.
-        if kind is GeneratorExit or self._grant.is_inherited or not self._is_cancelled() or not self._has_abandoned_thread():
+    async def wait(self, _: object, error: BaseException | None, __: object) -> None:
+        """Takes the arguments of __aexit__(), and returns when the threads have ended. A further cancellation is raised only then."""
+        # The wait tells the work to stop, and so would turn a function that has finished into one that has not.
+        if isinstance(error, GeneratorExit) or (error is None and not self._grant.ending()):
             return
-        log.warning("Conclave: the work on %r was cancelled, but a thread that it awaited is still running. The work ends only when that "
-                    "thread does, so have it call check() between its steps", self._grant.name)
+        self._note_threads(error)
         cancellation = None
-        while self._has_abandoned_thread():
+        self.is_waiting = True
+        while self._grant.has_threads:
             try:
-                await asyncio.sleep(LOOK_INTERVAL)
-            except asyncio.CancelledError as error:
-                cancellation = error
-        log.info("Conclave: the threads of the work on %r have ended", self._grant.name)
+                await wait_for_threads(self._grant)
+            except asyncio.CancelledError as caught:
+                cancellation = caught
+        self.is_waiting = False
         if cancellation:
             raise cancellation
 
-    def _is_cancelled(self) -> bool:
-        return self._task is not None and (self.has_cancelled or self._task.cancelling() > self._earlier_cancellations)
+    def _note_threads(self, error: BaseException | None) -> None:
+        # A Lost may also be that of a lock inside this work, or of a term around it.
+        is_lost = error.subgroup(Lost) is not None if isinstance(error, BaseExceptionGroup) else isinstance(error, Lost)
+        self._was_stopped = is_lost or self.is_stopping
+        if self._was_stopped:
+            works = [call.work for call in self.calls if call.belongs_to(self._task)]
+            self._grant.threads = [*(functools.partial(_is_running, work) for work in works),
+                                   *filter(None, map(self._anyio_check_of, threading.enumerate()))]
 
-    def _forget_unless_abandoned(self, call: _Call) -> None:
-        """The function's own asyncio.timeout() cancels the task too, but takes that back. Its thread is then the function's affair."""
-        if call.awaited.cancelled() and not call.work.done() and self._is_cancelled():
-            call.awaited.get_loop().call_later(LOOK_INTERVAL, self._forget_unless_abandoned, call)
-        else:
-            self._calls.discard(call)
+    def _anyio_check_of(self, thread: threading.Thread) -> Callable[[], bool] | None:
+        job = _anyio_job_of(thread)
+        if job is None or self not in job[0].get(_watches, ()):
+            return None
+        future = job[1]
+        return lambda: (current := _anyio_job_of(thread)) is not None and current[1] is future
 
-    def _has_abandoned_thread(self) -> bool:
-        def is_abandoned(call: _Call) -> bool:
-            # gather() raises as soon as one of its tasks has ended, while the cancellation of another may not have reached its await.
-            is_on_its_way = call.caller is not None and call.caller is not self._task and call.caller.cancelling() > 0
-            return not call.work.done() and (call.awaited.cancelled() or is_on_its_way)
 
-        return any(map(is_abandoned, self._calls)) or any(map(self._was_abandoned_by_anyio, threading.enumerate()))
+def _is_running(work: concurrent.futures.Future[Any]) -> bool:
+    return not work.done()
 
-    def _was_abandoned_by_anyio(self, thread: threading.Thread) -> bool:
-        """anyio, and so FastAPI, has threads of its own. From 4.17 on it waits for them. Before that, only their variables tell."""
-        if thread.name != "AnyIO worker thread" or not getattr(getattr(thread, "queue", None), "unfinished_tasks", 0):
-            return False
-        frame = sys._current_frames().get(thread.ident or 0)
-        while frame and frame.f_code is not type(thread).run.__code__:
-            frame = frame.f_back
-        match dict(frame.f_locals) if frame else None:
-            case {"context": contextvars.Context() as context, "future": asyncio.Future() as future}:
-                return future.cancelled() and self in context.get(_watches, ())
-        return False
+
+def _anyio_job_of(thread: threading.Thread) -> tuple[contextvars.Context, asyncio.Future[Any]] | None:
+    """anyio, and so FastAPI, has threads of its own. Only their variables tell what they do."""
+    if thread.name != "AnyIO worker thread" or not getattr(getattr(thread, "queue", None), "unfinished_tasks", 0):
+        return None
+    frame = sys._current_frames().get(thread.ident or 0)
+    while frame:
+        if frame.f_globals.get("__name__") == type(thread).__module__:
+            match dict(frame.f_locals):
+                case {"context": contextvars.Context() as context, "future": asyncio.Future() as future}:
+                    return context, future
+        frame = frame.f_back
+    return None
+
+
+async def wait_for_threads(grant: Grant, until: float = math.inf) -> None:
+    """Tells the threads of stopped work to end, and waits for that. It runs on any event loop."""
+    if not grant.has_threads or now() >= until:
+        return
+    if not grant.ending():
+        grant.stop("CANCELLED", "it was cancelled")
+    log.warning("Conclave: the work on %r was stopped, but a thread that it awaited is still running. It is given up only when that "
+                "thread has ended, so have the thread call check() between its steps", grant.name)
+    while grant.has_threads:
+        if now() >= until:
+            return
+        await asyncio.sleep(LOOK_INTERVAL)
+    log.info("Conclave: the threads of the work on %r have ended", grant.name)
 
 
 def innermost_watch() -> ThreadWatch:
@@ -148,9 +202,7 @@ class _RunInExecutor:
             spy = _Spy(executor)
             awaited = self._original(spy, func, *args)
             work = spy.submitted
-        call = _Call(awaited, work)
-        for watch in watches:
-            watch.add(call)
+        _Call(awaited, work, watches)
         return awaited
 
 

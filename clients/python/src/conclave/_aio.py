@@ -5,13 +5,14 @@ import contextvars
 import inspect
 import math
 import os
+import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack
 
 from . import _administration, _schedules
 from ._abandoned_threads import ThreadWatch
 from ._cancellations import swallows_cancellation
-from ._claims import TERM_PAUSE, Candidacy, Leader, LockClaim, read_leader
+from ._claims import TERM_PAUSE, Candidacy, Claim, Leader, LockClaim, read_leader
 from ._closed_loops import closed_loops
 from ._engine import Engine, EngineHandle, logging_errors
 from ._enqueue import Batch, Enqueued, NewTask
@@ -35,6 +36,9 @@ from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_wo
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+# In a thread of to_thread(), this is set once the call has been cancelled.
+_cancelled_call: contextvars.ContextVar[threading.Event | None] = contextvars.ContextVar("conclave_cancelled_call", default=None)
 
 
 class Held(Guard):
@@ -68,7 +72,10 @@ class Held(Guard):
         return grant.tell(grant.ending()) is None
 
     def _objection(self) -> Lost | None:
-        return self._grant.tell(self._grant.ending() or self._grant.doubt())
+        objection = self._grant.tell(self._grant.ending() or self._grant.doubt())
+        if not objection and (cancelled := _cancelled_call.get()) and cancelled.is_set():
+            return Lost("CANCELLED", f"the work on {self.name!r} must stop: its call of to_thread() was cancelled")
+        return objection
 
 
 class Item(AssignedItem, Held):
@@ -147,7 +154,7 @@ class Client:
                    note: str = "", ride_out: bool = False) -> AsyncIterator[Held]:
         """With asyncio, the block is cancelled if the lock is lost, and then raises Lost.
 
-        A cancelled block keeps the lock until the threads that it was awaiting have ended.
+        If the block is stopped, the lock is kept until the threads that it was awaiting have ended.
         """
         claim = LockClaim(self._engine.get(), asyncio.current_task(), name, wait=wait, shared=shared, at_once=at_once,
                           lock_delay=lock_delay, note=note, ride_out=ride_out)
@@ -157,7 +164,7 @@ class Client:
                 async with _cancelling(grant):
                     yield Held(grant)
         finally:
-            loss = await _result_of(claim.start_release())
+            loss = await _wait_for_release(claim, claim.start_release())
         if loss:
             raise loss
 
@@ -195,7 +202,9 @@ class Client:
                             with candidacy.suppress_own_loss():
                                 await _call(lead, Held(grant), grant)
                 finally:
-                    await _result_of(candidacy.start_release())
+                    released = candidacy.start_release()
+                    await _wait_for_release(candidacy, released)
+                await _result_of(released)
                 await asyncio.sleep(TERM_PAUSE)
 
     async def leader(self, name: str) -> Leader | None:
@@ -332,12 +341,17 @@ def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client
 
 
 async def to_thread(function: Callable[P, T], /, *arguments: P.args, **options: P.kwargs) -> T:
-    """Works like asyncio.to_thread(), but every cancellation waits for the thread, even that of your own timeout."""
+    """Works like asyncio.to_thread(), but every cancellation, even that of your own timeout, waits for the thread.
+
+    In that thread, check() raises Lost from then on.
+    """
     cancellation: asyncio.CancelledError | None = None
+    cancelled = threading.Event()
 
     def call() -> T:
         if cancellation:
             raise Lost("CANCELLED", "the call was cancelled while it waited for a thread")
+        _cancelled_call.set(cancelled)
         return function(*arguments, **options)
 
     work = asyncio.get_running_loop().run_in_executor(None, contextvars.copy_context().run, call)
@@ -346,6 +360,7 @@ async def to_thread(function: Callable[P, T], /, *arguments: P.args, **options: 
             await asyncio.wait([work])
         except asyncio.CancelledError as error:
             cancellation = error
+            cancelled.set()
     if cancellation:
         raise cancellation from work.exception()
     return work.result()
@@ -383,6 +398,15 @@ async def _watching(watch: KeyWatch) -> AsyncIterator[AsyncIterator[Change]]:
 async def _result_of(future: Reply[T]) -> T:
     """The work behind the future continues even if the caller is cancelled. A forked child has no running loop to wait on."""
     return future.result() if future.done() else await future.on_this_loop()
+
+
+async def _wait_for_release(claim: Claim, released: Reply[Lost | None]) -> Lost | None:
+    """The release goes on without the caller, whose own cleanup may be what a thread is waiting for."""
+    if claim.grant and claim.grant.has_threads:
+        await asyncio.wait([released.on_this_loop()], timeout=claim.grant.core.ttl)
+        if not released.done():
+            return claim.grant.loss()
+    return await _result_of(released)
 
 
 async def _run_worker(worker: Worker | PeriodicEnqueuer) -> None:
@@ -487,7 +511,7 @@ def _listening(grant: Grant, callback: Callable[[], object]) -> Iterator[None]:
 async def _cancelling(grant: Grant) -> AsyncIterator[None]:
     """Cancels the block when its work must end, and turns that cancellation into Lost, as asyncio.timeout() does.
 
-    After a cancellation, it ends only when the threads have ended that the block was awaiting.
+    It notes in the grant which threads a stopped block was awaiting.
     """
     task = asyncio.current_task()
     assert task
@@ -499,9 +523,8 @@ async def _cancelling(grant: Grant) -> AsyncIterator[None]:
 
     def cancel() -> None:
         nonlocal cause
-        if is_active and not cause and grant.reason_to_cancel():
+        if is_active and not threads.is_waiting and not cause and grant.reason_to_cancel():
             cause = grant.tell(grant.ending())
-            threads.has_cancelled = True
             task.cancel()
 
     def on_change() -> None:
@@ -521,9 +544,8 @@ async def _cancelling(grant: Grant) -> AsyncIterator[None]:
 
     timer = task.get_loop().call_later(grant.time_to_jeopardy(), watch_clock)
     try:
-        with _listening(grant, on_change):
-            async with threads:
-                yield
+        with _listening(grant, on_change), threads:
+            yield
     except asyncio.CancelledError:
         # A cancellation that somebody else has requested as well must go on.
         if cause and task.cancelling() == earlier_cancellations + 1:

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from . import _limits
+from ._abandoned_threads import wait_for_threads
 from ._engine import Engine, Retries
 from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected
 from ._grant import Grant
@@ -61,6 +62,9 @@ class Claim:
         if self._is_releasing:
             return None
         self._is_releasing = True
+        if self.grant:
+            self.grant.caller = None  # It may ask for the lock again, and then waits behind the threads.
+            await wait_for_threads(self.grant)
         return await self.release()
 
     async def release(self) -> Lost | None:

@@ -35,6 +35,8 @@ class Grant:
         self.was_told_to_stop = False
         # Whether the application's function is called. begin() and prevent_begin() race, and the first entry counts.
         self._may_begin: list[bool] = []
+        # Each of these returns whether a thread still runs that asyncio work was awaiting when it was stopped.
+        self.threads: list[Callable[[], bool]] = []
         # A task's key, and whether the application is completing the task by deleting that key itself.
         self.task_key = ""
         self.is_completing = False
@@ -67,6 +69,10 @@ class Grant:
     @property
     def is_inherited(self) -> bool:
         return os.getpid() != self._pid
+
+    @property
+    def has_threads(self) -> bool:
+        return any(is_running() for is_running in self.threads) and not self.is_inherited
 
     @property
     def has_timed_out(self) -> bool:

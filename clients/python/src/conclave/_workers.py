@@ -7,6 +7,7 @@ import abc
 import asyncio
 import contextlib
 import functools
+import math
 import os
 import re
 import secrets
@@ -15,6 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from . import _limits
+from ._abandoned_threads import wait_for_threads
 from ._assignments import AssignmentId, Assignments
 from ._engine import Engine, Retries
 from ._errors import Error, NotApplied, Rejected
@@ -123,6 +125,10 @@ class Worker(abc.ABC):
     async def _take_slot(self, job: Job) -> bool:
         """Returns False if the job must go back instead."""
         return await self._slots.acquire()
+
+    def _time_limit_of(self, job: Job) -> float:
+        """The worker goes on without a job's threads after this many seconds from its start."""
+        return math.inf
 
     def _give_back(self, job: Job) -> tuple[str, Message]:
         return "give_back", {"pool": job.id.source, "item": job.id.name, "token": job.id.token}
@@ -235,6 +241,7 @@ class Worker(abc.ABC):
             return self._give_back(job)
         grant = session.grants[job] = job.grant = self._grant_of(job)
         grant.new_value = job.new_value
+        give_up_at = now() + self._time_limit_of(job)
         started = self._start_work(Work(grant, job.id.source, value, int_field(job.item, "attempts"), headers_field(job.item)))
         try:
             outcome = await self._outcome_of(job, grant, started.on_this_loop())
@@ -242,6 +249,7 @@ class Worker(abc.ABC):
             # A function that never began is left to end by itself, which shows that others can begin again.
             if not grant.prevent_begin():
                 started.cancel()
+        await wait_for_threads(grant, give_up_at)
         del session.grants[job]
         grant.lose("RELEASED", "its function has ended")
         return self._give_back(job) if outcome.was_interrupted else self._report_of(job, outcome)
@@ -400,6 +408,9 @@ class QueueWorker(Worker):
         if result.cancel():
             log.warning("Conclave: the function for %r does not stop, and is left running", job.key)
         return Outcome(failure=report_of(TimeoutError("it ran longer than run_max")))
+
+    def _time_limit_of(self, job: Job) -> float:
+        return (self._run_max.get(job.id.source) or math.inf) + RUN_MAX_GRACE
 
     async def _take_slot(self, job: Job) -> bool:
         return await self._prefetcher.take_slot(self._slots, job.session, job.id.source)
