@@ -3,6 +3,7 @@
 
 background_test.py [--conclave BINARY] [unittest's arguments]
 """
+import shlex
 import signal
 import sys
 
@@ -29,6 +30,16 @@ if os.fork() == 0:
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
     child.wait()
 """
+# Like ssh's ControlPersist, it stays in its directory.
+LINGERER = """
+import os, time
+if os.fork() == 0:
+    os.setsid()
+    with open("pid", "w") as file:
+        print(os.getpid(), file=file)
+    time.sleep(600)
+"""
+DETACH = "import subprocess as s; print(s.Popen(['sleep', '600'], start_new_session=True, stdout=s.DEVNULL).pid, file=open('pid', 'w'))"
 
 
 class Background(shell.Shell):
@@ -48,10 +59,10 @@ class Background(shell.Shell):
         return self.start("queue", "work", "q", *flags, "--", "sh", "-c", script)
 
     def test_work_finishes_while_the_claim_is_held(self):
-        upload = "sh -c 'sleep 0.3; conclave locks job && touch done'"
+        upload = f"sh -c 'sleep 0.3; conclave locks job && touch {self.directory}/done'"
         for verb, script in [("lock", "{} &"), ("elect", "{} &"), ("lock", "nohup {} >/dev/null 2>&1 &"), ("lock", "exec setsid {}"),
                              ("lock", "setsid {} >log 2>&1 &"), ("lock", "setsid {} >/dev/null 2>&1 &"),
-                             ("lock", "(sleep 0.1; {} &) &")]:
+                             ("lock", "(sleep 0.1; {} &) &"), ("lock", "cd /; setsid -f {} >/dev/null 2>&1")]:
             with self.subTest(verb=verb, script=script):
                 self.conclave(verb, "job", *PATIENT, "--", "sh", "-c", script.format(upload))
                 (self.directory / "done").unlink()
@@ -59,7 +70,9 @@ class Background(shell.Shell):
     def test_work_that_is_ended_fails_the_run(self):
         for words, script in [(("lock", "job"), ENDLESS), (("elect", "job"), ENDLESS), (("group", "join", "g", "m"), ENDLESS),
                               (("lock", "job"), "nohup sleep 600 >/dev/null 2>&1 & echo $! >pid"),
-                              (("lock", "job"), f"trap '' TERM; setsid {ENDLESS}")]:
+                              (("lock", "job"), f"trap '' TERM; setsid {ENDLESS}"),
+                              (("lock", "job"), "setsid sleep 600 >log 2>&1 & echo $! >pid"),
+                              (("lock", "job"), shlex.join([sys.executable, "-c", DETACH]))]:
             with self.subTest(words=words, script=script):
                 self.assertRegex(self.refusal(*words, *HASTY, "--", "sh", "-c", script, code=UNFINISHED), NAMES_IT)
                 self.assert_child_is_gone()
@@ -132,10 +145,16 @@ class Background(shell.Shell):
                      (until [ -s pid ]; do sleep 0.05; done; sleep 0.3; kill -0 $(cat pid) && echo served) &"""
         self.assertEqual(self.conclave("lock", "job", *PATIENT, "--", "sh", "-c", script), "served\n")
 
-    def test_a_daemon_with_a_log_fails_no_run(self):
-        said = self.refusal("lock", "job", *HASTY, "--", "sh", "-c", "setsid sleep 600 >log 2>&1 & echo $! >pid", code=OK)
-        self.assertRegex(said, r"left detached processes behind, which are ended: sleep \(pid")
+    def test_a_daemon_that_stays_in_its_directory_fails_no_run(self):
+        said = self.refusal("lock", "job", *HASTY, "--", sys.executable, "-c", LINGERER, code=OK)
+        self.assertRegex(said, r"left detached processes behind, which are ended: python\S* \(pid")
         self.assert_child_is_gone()
+
+    def test_our_own_output_and_directory_do_not_matter(self):
+        as_from_cron = ("sh", "-c", 'cd /; exec "$@" >/dev/null', "sh", CONCLAVE, "lock", "job")
+        inside = f"cd {self.directory};"
+        self.run_command(*as_from_cron, *HASTY, "--", "sh", "-c", f"{inside} setsid {ENDLESS}", code=UNFINISHED)
+        self.run_command(*as_from_cron, *PATIENT, "--", "sh", "-c", f"{inside} {sys.executable} -c '{DAEMON}'", code=OK)
 
 
 if __name__ == "__main__":

@@ -107,7 +107,8 @@ class Exits(Workers):
 
     def test_a_task_is_done_once_its_daemon_has_been_ended(self):
         self.put("q/a")
-        worker = self.start("queue", "work", "q", "--", "sh", "-c", "trap '' TERM; setsid sleep 600 >/dev/null & echo $! >pid")
+        daemon = "import ctypes, os, time; ctypes.CDLL(None).daemon(1, 0); open('pid', 'w').write(str(os.getpid())); time.sleep(600)"
+        worker = self.start("queue", "work", "q", "--", "sh", "-c", f"trap '' TERM; /usr/bin/python3 -c \"{daemon}\"")
         wait_until("the task is done", lambda: not self.exists("q/a"))
         self.assertFalse(self.exists("q.dead/a"))
         self.assertFalse(is_alive(int(self.file("pid"))))

@@ -56,8 +56,9 @@ std::string read_text(const std::string& path) {
 
 std::optional<Process> read_process(pid_t pid) {
   // The format is "PID (NAME) STATE PARENT GROUP SESSION ...", and NAME may contain any character. See proc(5).
-  constexpr int kSessionField = 6;
+  constexpr int kFlagsField = 9;
   constexpr int kStartTimeField = 22;
+  constexpr uint64_t kForkedWithoutExec = 0x40;  // PF_FORKNOEXEC, which `ps -o flags` shows as 1
   const std::string stat = read_text(fmt::format("/proc/{}/stat", pid));
   const size_t name_end = stat.rfind(')');
   if (name_end == std::string::npos) return std::nullopt;
@@ -65,8 +66,12 @@ std::optional<Process> read_process(pid_t pid) {
   const size_t name_start = stat.find('(') + 1;
   Process process{.pid = pid, .name = stat.substr(name_start, name_end - name_start)};
   std::string skipped;
-  fields >> skipped >> process.parent >> process.group >> process.session;
-  for (int field = kSessionField + 1; field < kStartTimeField; ++field) fields >> skipped;
+  char state = 0;
+  uint64_t flags = 0;
+  fields >> state >> process.parent >> process.group >> process.session >> skipped >> skipped >> flags;
+  process.is_sleeping = state == 'S';
+  process.is_fork = (flags & kForkedWithoutExec) != 0;
+  for (int field = kFlagsField + 1; field < kStartTimeField; ++field) fields >> skipped;
   fields >> process.start_time;
   return fields ? std::optional(process) : std::nullopt;
 }

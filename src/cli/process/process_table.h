@@ -21,6 +21,8 @@ struct Process {
   pid_t session = 0;
   uint64_t start_time = 0;  // tells this process from a later one with the same pid
   std::string name{};
+  bool is_sleeping = false;
+  bool is_fork = false;  // it has not called exec, and so still runs the program that forked it
 };
 
 // A view of /proc for one round of signals. Use one table for all trees of a round, because it may hold a scan of all

@@ -83,7 +83,6 @@ void Supervisor::start(const std::string& name, const Invocation& invocation) {
          .is_foreground = invocation.is_foreground,
          .leaves_only_helpers = invocation.leaves_only_helpers,
          .leftover_grace = invocation.leftover_grace,
-         .output = invocation.output >= 0 ? invocation.output : STDOUT_FILENO,
          .overdue_at = invocation.run_max > Duration() ? now() + invocation.run_max : kNever};
   update_guardian();
   KeeperDescriptors descriptors{
@@ -255,7 +254,7 @@ Instant Supervisor::await_leftovers(Run& run, ProcessTable& table) const {
     terminate(run, std::exchange(run.leftovers_due_at, kNever));
     return kNever;
   }
-  Leftovers found = find_leftovers(table, run.keeper, run.output);
+  Leftovers found = find_leftovers(table, run.keeper);
   const Instant at = now();
   // If this process was paused, the guardian may have ended the work. update_guardian() finds that out.
   if (at >= guardians_schedule_.terminate_at) return at;

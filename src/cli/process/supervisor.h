@@ -122,7 +122,6 @@ class Supervisor {
     bool is_foreground = false;
     bool leaves_only_helpers = false;
     Duration leftover_grace{};
-    int output = -1;  // the command's standard output
     bool was_interrupted = false;
     // The last look at the background work before any signal. Afterwards, an exit says nothing about the work.
     std::vector<std::string> background_work{};
