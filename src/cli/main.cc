@@ -124,6 +124,10 @@ int main(int argc, char** argv) {
       verb == "queue work") {
     char** const end = argv + argc;
     char** const dashes = std::find(argv, end, std::string_view("--"));
+    if (end - dashes == 1) {
+      return conclave::cli::report({conclave::cli::kUsage, "no command follows --, as after an unset variable",
+                                    "Nothing was run. Give a command, or leave the dashes out."});
+    }
     if (dashes != end) command.assign(dashes + 1, end);
     argc = static_cast<int>(dashes - argv);
   }
@@ -139,7 +143,7 @@ int main(int argc, char** argv) {
   conclave::cli::add_member(top);
   conclave::cli::add_leader(top);
   conclave::cli::add_setting(top);
-  conclave::cli::add_lock(top, command, {argv + 1, argv + argc});
+  conclave::cli::add_lock(top, command);
   conclave::cli::add_elect(top, command);
   conclave::cli::add_group(top, command);
   conclave::cli::add_pool(top, command);

@@ -77,6 +77,17 @@ suggests "did you mean 'status'?" stauts
 suggests "flags after --" lock l sh -c 'echo hi'
 suggests "a flag of the command was read as" lock l --endpoints 127.0.0.1:1 echo --timeout 1s there
 expect 64 lock l --endpoints 127.0.0.1:1 echo --timeout 1s there
+for verb in "lock l" "group join g m" "pool serve p"; do
+  # shellcheck disable=SC2086
+  suggests "a flag of the command was read as" $verb --endpoints 127.0.0.1:1 echo upgrade --timeout 1s
+  # shellcheck disable=SC2086
+  suggests "'git' stands before --" $verb --endpoints 127.0.0.1:1 --timeout 1s git checkout -- file
+done
+for verb in "lock l" "elect e" "group join g m" "pool serve p" "queue work q"; do
+  # shellcheck disable=SC2086
+  suggests "no command follows --" $verb --endpoints 127.0.0.1:1 --timeout 1s --
+done
+expect 64 lock l --endpoints 127.0.0.1:1 --timeout 1s --
 suggests "must not be negative" kv get k --limit -1
 suggests "did you mean 'kv get'?" get k
 suggests "unknown command 'member list': did you mean 'member ls'?" member list

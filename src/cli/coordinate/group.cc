@@ -14,6 +14,7 @@
 #include "cli/calls/with_client.h"
 #include "cli/coordinate/background_work.h"
 #include "cli/coordinate/group_join.h"
+#include "cli/framework/argument_check.h"
 #include "cli/framework/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/event_waiter.h"
@@ -182,9 +183,9 @@ void add_join(const Command& group, std::vector<std::string> after_dashes) {
   add_background_helpers_flag(join, arguments->leaves_only_helpers);
   join.add_string_list("CMD", arguments->command,
                        "after --: the command; without one, until a signal or the end of standard input");
-  join.on_run([arguments, command = std::move(after_dashes)] {
+  join.on_run([arguments, command = std::move(after_dashes)]() -> Outcome<> {
     arguments->group = strip_trailing_slashes(arguments->group);
-    arguments->command.insert(arguments->command.end(), command.begin(), command.end());
+    RETURN_IF_ERROR(take_command(arguments->command, command));
     return run_group_join(*arguments);
   });
 }

@@ -1,5 +1,4 @@
 // Declares the flags of `conclave lock` and `conclave elect`. Both commands are implemented in claim_command.cc.
-#include <algorithm>
 #include <limits>
 #include <memory>
 #include <string>
@@ -9,6 +8,7 @@
 #include "base/holder_limit.h"
 #include "cli/coordinate/background_work.h"
 #include "cli/coordinate/claim_command.h"
+#include "cli/framework/argument_check.h"
 #include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
 #include "server/ports/client_urls.h"
@@ -33,7 +33,7 @@ void add_grace_flag(const Command& verb, Duration& grace) {
 
 }  // namespace
 
-void add_lock(const Command& top, std::vector<std::string> after_dashes, std::vector<std::string> before_dashes) {
+void add_lock(const Command& top, std::vector<std::string> after_dashes) {
   const Command verb = top.add_subcommand("lock", "run a command, or wait, while holding a lock");
   const auto arguments = std::make_shared<Arguments>();
   ClaimArguments& claim = arguments->claim;
@@ -63,14 +63,9 @@ void add_lock(const Command& top, std::vector<std::string> after_dashes, std::ve
       "after --: the command, with CONCLAVE_TOKEN, CONCLAVE_RESOURCE, CONCLAVE_SESSION and "
       "CONCLAVE_DEADLINE_MS (CLOCK_BOOTTIME) in its environment; without one, the token is printed and "
       "the lock held until a signal or the end of standard input, where that is a pipe or terminal");
-  verb.on_run([arguments, command = std::move(after_dashes), words = std::move(before_dashes)]() -> Outcome<> {
+  verb.on_run([arguments, command = std::move(after_dashes)]() -> Outcome<> {
     ClaimArguments lock = arguments->claim;
-    // Without "--", a flag meant for the child command may be parsed as a flag of `conclave lock`. The command
-    // would then run without it.
-    if (!lock.command.empty() && std::ranges::search(words, lock.command).empty()) {
-      return failed(kUsage, "a flag of the command was read as a flag of `conclave lock`: put -- before the command");
-    }
-    lock.command.insert(lock.command.end(), command.begin(), command.end());
+    RETURN_IF_ERROR(take_command(lock.command, command));
     lock.at_once = static_cast<uint32_t>(arguments->at_once);
     lock.not_acquired_code = static_cast<int>(arguments->not_acquired_code);
     return run_claim_command(lock);

@@ -17,6 +17,7 @@
 #include "cli/coordinate/list_commands.h"
 #include "cli/coordinate/pool_serve.h"
 #include "cli/coordinate/worker_troubles.h"
+#include "cli/framework/argument_check.h"
 #include "cli/framework/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/durations.h"
@@ -338,7 +339,7 @@ void add_serve(const Command& pool, std::vector<std::string> after_dashes) {
     if (arguments->keep > Duration::zero() && arguments->worker.name.empty())
       return failed(kUsage, "--keep needs --name, by which the next worker is recognised");
     arguments->pool = strip_trailing_slashes(arguments->pool);
-    arguments->worker.command.insert(arguments->worker.command.end(), command.begin(), command.end());
+    RETURN_IF_ERROR(take_command(arguments->worker.command, command));
     return run_pool_serve(*arguments);
   });
 }

@@ -80,4 +80,12 @@ Outcome<> check_argument(std::string_view path, std::string_view option, std::st
   return value.empty() ? check_empty(command, option) : check_name(command, option, value);
 }
 
+Outcome<> take_command(std::vector<std::string>& command, const std::vector<std::string>& after_dashes) {
+  if (after_dashes.empty()) return {};
+  if (!command.empty())
+    return failed(kUsage, fmt::format("'{}' stands before --: put -- before the whole command", command.front()));
+  command = after_dashes;
+  return {};
+}
+
 }  // namespace conclave::cli

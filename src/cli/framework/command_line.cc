@@ -77,6 +77,15 @@ Outcome<> check_arguments(const CLI::App& app) {
   for (const CLI::Option* option : app.get_options()) {
     for (const std::string& value : option->results()) RETURN_IF_ERROR(check_argument(path, option->get_name(), value));
   }
+  // Without "--", the user's command would run without a flag that may be its own.
+  bool is_in_command = false;
+  for (const CLI::Option* option : app.parse_order()) {
+    if (is_in_command && option->nonpositional()) {
+      return failed(kUsage,
+                    fmt::format("a flag of the command was read as a flag of `{}`: put -- before the command", path));
+    }
+    is_in_command = option->get_name() == "CMD";
+  }
   return {};
 }
 

@@ -43,8 +43,8 @@ void add_snapshot(const Command& top);
 // `conclave kv put|get|del|ls|watch|restore` reads and writes keys. It calls add_kv_restore().
 void add_kv(const Command& top);
 void add_kv_restore(const Command& kv);
-// `conclave lock NAME [-- CMD ...]` holds a lock while a command runs. `before_dashes` has the words before "--".
-void add_lock(const Command& top, std::vector<std::string> after_dashes, std::vector<std::string> before_dashes);
+// `conclave lock NAME [-- CMD ...]` holds a lock while a command runs.
+void add_lock(const Command& top, std::vector<std::string> after_dashes);
 // `conclave group join|leave|view|watch|wait` manages group membership.
 void add_group(const Command& top, std::vector<std::string> after_dashes);
 // `conclave pool create|set|serve|status|move|retry|drain|delete` distributes items over workers.
