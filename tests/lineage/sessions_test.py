@@ -9,7 +9,7 @@ from lineage_tools import HELD, Historian
 from harness import suite
 from harness.calls import encoded, fetch
 from harness.child import running
-from harness.codes import LOST
+from harness.codes import LOST, UNAVAILABLE
 from harness.wait import wait_until
 
 SESSION = 0x4d
@@ -28,10 +28,10 @@ class Sessions(Historian):
         self.assertEqual(code, status, text)
         return json.loads(text)
 
-    def background(self, *arguments):
+    def background(self, *arguments, stderr=subprocess.DEVNULL):
         own = arguments.index("--")
         command = [self.OPTIONS.conclave, *arguments[:own], "--endpoints", self.cluster.endpoints, *arguments[own:]]
-        return self.enterContext(running(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True))
+        return self.enterContext(running(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr, text=True))
 
     def restore_and_start(self):
         self.restore(self.save(), *self.servers)
@@ -84,6 +84,10 @@ class Sessions(Historian):
         for path, body in (("/v3/lock/lock", {"name": encoded("theirs"), "lease": 7}),
                            ("/v3/kv/txn", {"compare": [{"key": put["key"], "version": 0}], "success": [{"request_put": put}]})):
             self.assertIn("just restored", str(self.post(path, body, 429)))
+        for words in ("elect", "brief", "--wait", "1s"), ("lock", "brief", "--try"):
+            refused = self.background(*words, "--", "true", stderr=subprocess.PIPE)
+            self.assertIn("just restored", refused.stderr.read())
+            self.assertEqual(refused.wait(), UNAVAILABLE)
         for waiter in waiters:
             self.assertEqual(waiter.stdout.readline(), "granted\n")
             self.assertGreater(time.monotonic() - began, 15)

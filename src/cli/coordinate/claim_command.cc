@@ -252,7 +252,9 @@ std::expected<Claim, client::Error> ClaimCommand::request_claim(std::optional<Fa
   if (arguments_.try_once) return as_claim(session_->try_lock(arguments_.name, try_options));
   std::stop_source cancel;
   options.cancel = cancel.get_token();
-  if (acquire_deadline_ != kNever) options.timeout = std::max(milliseconds_of(acquire_deadline_ - now()), 1ms);
+  // It is rounded up, because a further attempt in the last millisecond would not learn why this one has failed.
+  if (acquire_deadline_ != kNever)
+    options.timeout = std::max(std::chrono::ceil<std::chrono::milliseconds>(acquire_deadline_ - now()), 1ms);
   const auto pending = std::make_shared<PendingResult>();
   const auto done = [this, pending](auto answer) {
     {

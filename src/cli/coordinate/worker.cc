@@ -23,7 +23,8 @@ void on_slow_registration(const WorkerContext& context, int seconds) {
   if (is_termination_pending() || !context.guardian.is_alive()) std::_Exit(kOk);
   if (seconds == kSecondsOfSilence)
     print_progress(
-        "waiting for the cluster to accept this worker; `conclave namespace get` names a limit that refuses");
+        "waiting for the cluster to accept this worker; it accepts none for 15 seconds after a restore, or at a limit "
+        "that `conclave namespace get` names");
 }
 
 }  // namespace conclave::cli

@@ -1,5 +1,5 @@
 // Implements the wait for a lock, term or membership, with its timeout and cancellation. SessionCore handles the
-// timeout of an acquire itself.
+// timeout of an acquire or a campaign itself.
 #include <algorithm>
 #include <optional>
 #include <utility>
@@ -122,8 +122,9 @@ void campaign(const SessionHandle& handle, std::string name, std::string value, 
                                                       std::move(granted));
   handle.io->post(
       [waiting, name = std::move(name), value = std::move(value), options = std::move(options)](Io&) mutable {
-        waiting->begin(effective_timeout(options.timeout), options.cancel, [&](SessionCore& core, Instant now) {
-          return core.campaign(now, std::move(name), std::move(value), options.priority);
+        waiting->begin(Duration::zero(), options.cancel, [&](SessionCore& core, Instant now) {
+          return core.campaign(now, std::move(name), std::move(value), options.priority,
+                               effective_timeout(options.timeout));
         });
       });
 }

@@ -398,13 +398,15 @@ OperationId SessionCore::acquire(Instant now, AcquireOptions options) {
   return impl_->operations_.claim(now, std::move(request), std::move(options.names), deadline,
                                   now + options.answer_timeout);
 }
-OperationId SessionCore::campaign(Instant now, std::string name, std::string value, int32_t priority) {
+OperationId SessionCore::campaign(Instant now, std::string name, std::string value, int32_t priority,
+                                  Duration timeout) {
   v1::SessionRequest request;
   v1::Campaign& campaign = *request.mutable_campaign();
   campaign.set_name(name);
   campaign.set_value(std::move(value));
   campaign.set_priority(priority);
-  return impl_->operations_.claim(now, std::move(request), {std::move(name)}, kNever);
+  return impl_->operations_.claim(now, std::move(request), {std::move(name)},
+                                  timeout > Duration() ? now + timeout : kNever);
 }
 OperationId SessionCore::join(Instant now, std::string_view group, std::string_view member, std::string value,
                               bool if_free) {

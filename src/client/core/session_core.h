@@ -155,7 +155,7 @@ class SessionCore {
   // ---- Operations; each ends with OperationEnded ----
   // If the session already holds or waits for one of the names, the operation first waits locally.
   OperationId acquire(Instant now, AcquireOptions options);
-  OperationId campaign(Instant now, std::string name, std::string value, int32_t priority);
+  OperationId campaign(Instant now, std::string name, std::string value, int32_t priority, Duration timeout = {});
   // With `if_free`, waits while another session has the name. Joining twice under one name is rejected with
   // ALREADY_MEMBER.
   OperationId join(Instant now, std::string_view group, std::string_view member, std::string value, bool if_free);
