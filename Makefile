@@ -89,21 +89,14 @@ interop:
 console-test:
 	@./test --all -L console
 
-## make upgrade   before a release: servers of each earlier release replaced by this build, and back, under load
+## make upgrade   before a release: servers of the previous release replaced by this build, and back, under load
 upgrade:
 	$(call release,all,conclave client_holder client_conformance_driver)
 	cd clients/java && mvn --batch-mode --quiet --activate-profiles checks test-compile
-	@for commit in $$(tail -n +2 tests/releases.tsv | cut -f 2); do tests/upgrade/upgrade.py --from $$commit || exit 1; done
-	@tests/upgrade/full_disks.py
-	@tests/upgrade/permits.py
-	@tests/upgrade/claims.py
-	@tests/upgrade/backups.py
-	@tests/upgrade/delays.py
-	@tests/upgrade/moves.py
-	@tests/upgrade/spares.py
-	@tests/upgrade/schedules.py
-	@tests/upgrade/schedule_runs.py
+	@tests/upgrade/upgrade.py
+	@tests/upgrade/floor.py
 	@tests/upgrade/libraries.py
+	@tests/upgrade/full_disks.py
 	@tests/upgrade/anonymous_clients.py
 
 ## make old-tests  before a release: the last release's tests of its commands and libraries, on this build

@@ -32,7 +32,7 @@ STATEMENTS = {
     "docs/clients/java.md": rf"(?:<version>|conclave-(?:client[-:])?){NUMBER}",
     "docs/clients/node.md": FILE_OR_IMAGE,
     "docs/clients/python.md": FILE_OR_IMAGE,
-    "docs/operate/versions.md": rf"feature level \|\n.*\n\| {NUMBER}",
+    "docs/operate/versions.md": rf"\| release \| {NUMBER}",
     "docs/operate/install.md": FILE_OR_IMAGE,
     "docs/operate/kubernetes.md": FILE_OR_IMAGE,
 }
@@ -60,8 +60,9 @@ class Versions(unittest.TestCase):
 
 class Releases(unittest.TestCase):
     def test_the_table_has_each_earlier_release_of_the_manual(self) -> None:
-        # The manual's first row is this version, which has no commit until it is released.
-        _, *earlier = re.findall(rf"(?m)^\| {NUMBER} \| (\d+)", (ROOT / "docs/operate/versions.md").read_text())
+        # The manual's first column is this version, which has no commit until it is released.
+        versions, levels = re.findall(r"(?m)^\| (?:release|feature level) (.*)", (ROOT / "docs/operate/versions.md").read_text())
+        _, *earlier = zip(re.findall(NUMBER, versions), re.findall(r"\| (\d+)", levels), strict=True)
         self.assertTrue(earlier)
         self.assertLessEqual(set(earlier), {(release.version, str(release.feature_level)) for release in RELEASES})
         self.assertEqual(RELEASES, sorted(RELEASES, key=lambda release: release.feature_level))

@@ -53,8 +53,7 @@ class Mixture {
         is_fault_free ? fault_free_parameters(context.seed, 3) : draw_swarm_parameters(context.seed, limits);
     NodeKnobs knobs = is_fault_free ? NodeKnobs() : draw_node_knobs(parameters);
     if (is_fault_free) knobs.is_spare.assign(parameters.nodes, false);
-    // The feature level rises only by a rolling upgrade, which is sure to end.
-    knobs.upgrade_at_boot = 1;
+    knobs.upgrade_of_all_after = {};
     add(knobs);
     if (has_spares) add_spares(parameters, knobs, random_);
     // At the nemesis's usual rate, a disk would seldom hang just when a script asks for a permit.
@@ -82,7 +81,7 @@ class Mixture {
     knobs.fills_quota = has_nemesis && knobs.queues > 0 && takes("quota", 75);
     if (has_nemesis && knobs.membership_per_thousand == 0 && takes("upgrade", 50)) {
       knobs.rolling_upgrade_after = random_.between(std::chrono::seconds(5), Duration(std::chrono::seconds(15)));
-      if (random_.coin()) knobs.old_feature_level = kFeatureLevelMax - 1;
+      if (random_.coin()) std::swap(knobs.rolling_upgrade_after, knobs.upgrade_of_all_after);
     }
     if (takes("schedules", 60)) add_schedules(knobs, is_fault_free);
     // The teams need room, and they need access control to stay on, which the operator of the rules switches off.

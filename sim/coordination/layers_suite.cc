@@ -73,15 +73,15 @@ void add_session_clients(NodeKnobs& knobs, Random& random, WorkloadFocus focus, 
     if (random.coin()) knobs.sessions.pool_keys_per_turn = 1 + random.below(8);
     if (random.chance(1, 4)) knobs.sessions.pool_events_per_entry_max = 1 + random.below(4);
   }
-  // Start with upgraded servers, because shared locks, pools and queues are rejected until all servers support them.
-  if (focus != WorkloadFocus::kAll && focus != WorkloadFocus::kGroups) knobs.upgrade_at_boot = 1;
+  if (focus != WorkloadFocus::kAll && focus != WorkloadFocus::kGroups) knobs.upgrade_of_all_after = {};
   knobs.changes_settings = random.chance(3, 4);
   if (knobs.queues > 0 && knobs.client_fault_interval != Duration()) {
     knobs.fills_quota = random.chance(1, 3);
     knobs.has_crashing_task = random.coin();
   }
   // Without changes of the membership, because an old server could join after the feature level was raised.
-  if (!is_fault_free && knobs.upgrade_at_boot == 1 && knobs.membership_per_thousand == 0 && random.chance(1, 3)) {
+  if (!is_fault_free && knobs.upgrade_of_all_after == Duration() && knobs.membership_per_thousand == 0 &&
+      random.chance(1, 3)) {
     knobs.adds_replicas = false;
     knobs.rolling_upgrade_after = random.between(seconds(5), Duration(seconds(15)));
   }

@@ -114,8 +114,7 @@ v1::QueueSettings QueueOperator::draw_settings() {
   if (changes()) settings.set_starts_per_second(kRates[random_.below(kRates.size())]);
   if (changes()) settings.set_running_per_key_max(kLimitsPerKey[random_.below(kLimitsPerKey.size())]);
   if (changes()) settings.set_unique_for_ms(random_.coin() ? 0 : random_.below(5000));
-  if (context_.queues.history.feature_level() >= kJobsFeatureLevel && random_.coin())
-    settings.set_keep_result_ms(random_.chance(1, 4) ? 0 : random_.below(kSimulatedKeepResultMsMax));
+  if (random_.coin()) settings.set_keep_result_ms(random_.chance(1, 4) ? 0 : random_.below(kSimulatedKeepResultMsMax));
   if (random_.coin()) settings.set_paused(random_.chance(1, 5));
   return settings;
 }

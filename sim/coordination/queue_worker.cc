@@ -64,7 +64,7 @@ void QueueWorker::enqueue() {
 
 void QueueWorker::enqueue_many() {
   v1::SessionRequest request;
-  const bool has_headers = checks_.history.feature_level() >= kJobsFeatureLevel && random_.coin();
+  const bool has_headers = random_.coin();
   v1::EnqueueMany& enqueue = has_headers ? *request.mutable_enqueue_with_headers() : *request.mutable_enqueue_many();
   enqueue.set_queue(draw_queue(knobs_, random_));
   std::set<std::string> names;
@@ -113,8 +113,7 @@ void QueueWorker::enqueue_lasting_task() {
   enqueue.set_queue(queue);
   enqueue.set_task(task);
   enqueue.set_payload(NodeCheck::kRepeatableValuePrefix + cluster_.next_value());
-  // Before the upgrade a delay is a lease, which the end of the run would have to wait for.
-  const bool is_endless = checks_.history.feature_level() >= kTimersLevel && random_.chance(1, 16);
+  const bool is_endless = random_.chance(1, 16);
   if (task != kFailingTask && task != kCrashingTask)
     enqueue.set_delay_ms(is_endless ? kEndlessMs : random_.below(12'000));
   submit_request(request, queue);
@@ -194,7 +193,7 @@ void QueueWorker::finish_task(const Task& task) {
     request.mutable_give_back()->set_pool(task.queue);
     request.mutable_give_back()->set_item(task.item.name);
     request.mutable_give_back()->set_token(task.item.token);
-  } else if (draw == 4 && !is_cooperative_ && checks_.history.feature_level() >= kWorkersFeatureLevel) {
+  } else if (draw == 4 && !is_cooperative_) {
     request.mutable_postpone()->set_queue(task.queue);
     request.mutable_postpone()->set_task(task.item.name);
     request.mutable_postpone()->set_token(task.item.token);

@@ -158,7 +158,7 @@ std::optional<ServiceTime::Leader> SessionClients::sample_leader() {
     return std::nullopt;
   node::Replica& replica = *cluster.server(node)->replica();
   const raft::Status status = replica.raft().status();
-  if (status.transferring || replica.feature_level() < kTimersLevel) return std::nullopt;
+  if (status.transferring || replica.is_below_floor()) return std::nullopt;
   return ServiceTime::Leader{.term = status.term,
                              .last = status.last.index,
                              .applied = replica.applied(),

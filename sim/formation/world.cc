@@ -168,7 +168,7 @@ void FormationWorld::dial(FormationProcess& sender, NodeId to, FormationProcess:
   }
   link.connected_boot = receiver.link_boot();
   if (!greeting.empty()) link.frames.push_front({.bytes = std::move(greeting)});
-  receiver.formation().on_incoming_link(sender.directory().node, true);
+  receiver.formation().on_incoming_link(sender.directory().node);
   if (const auto back = receiver.links().find(sender.directory().node); back != receiver.links().end()) {
     back->second.next_dial_at = back->second.refused_until = surroundings_.now;
   }

@@ -75,8 +75,7 @@ class NativeHolder final : public NameHolder, private SessionLink::Client {
     ++context_.result.operations_attempted;
     lease = core_->id();
     const size_t node = link_->node();
-    must_be_free_ = is_alone_ && context_.cluster.service(node) != nullptr &&
-                    context_.cluster.server(node)->replica()->feature_level() >= kClaimsFeatureLevel;
+    must_be_free_ = is_alone_ && context_.cluster.service(node) != nullptr;
     if (role.kind == HolderRole::Kind::kElection) {
       operation_ = core_->campaign(now(), role.name, "", 0);
     } else if (role.kind == HolderRole::Kind::kMember) {

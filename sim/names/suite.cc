@@ -74,7 +74,7 @@ class NestedNames final : public Workload {
   }
 
  private:
-  // Together they are more keys than release 0.4 looks past.
+  // Thousands of keys below a name must not hide its claims.
   static constexpr int kCrowdBatches = 36;
   static constexpr int kKeysPerBatch = 128;
 
@@ -142,12 +142,10 @@ class NestedNames final : public Workload {
                                         [this, call] { cluster_.cancel(call); });
   }
 
-  // Saves the claim's key without its lease, as an editor of keys does. At older feature levels, that grants twice.
+  // Saves the claim's key without its lease, as an editor of keys does.
   void overwrite_claim(const NameHolder& victim) {
     const size_t node = cluster_.pick_server();
-    if (!victim.is_working() || cluster_.service(node) == nullptr ||
-        cluster_.server(node)->replica()->feature_level() < kClaimsFeatureLevel)
-      return;
+    if (!victim.is_working() || cluster_.service(node) == nullptr) return;
     etcdserverpb::PutRequest request;
     request.set_key(coordination::claim_key(victim.role.name, LeaseId(victim.lease)));
     // A put that comes after the release must not create the key.
@@ -207,10 +205,7 @@ RunResult run_names(RunContext& context) {
   knobs.storage.segment_bytes = uint64_t{1} << 20;
   knobs.replica.snapshot_threshold_bytes = uint64_t{128} << 10;
   knobs.workloads.push_back(workload<NestedNames>(context.setting("force-release", 0) != 0, context.seed % 3 == 1));
-  if (context.seed % 3 == 0) {
-    knobs.old_feature_level = kClaimsFeatureLevel - 1;
-    knobs.rolling_upgrade_after = context.time / 2;
-  }
+  if (context.seed % 3 == 0) knobs.rolling_upgrade_after = context.time / 2;
   return run_workloads(context, parameters, knobs, std::nullopt);
 }
 

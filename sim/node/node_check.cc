@@ -118,6 +118,9 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
     report_violation(fmt::format("entry {} is not a valid command", entry.index));
     return;
   }
+  if (last_old_term_ && entry.term > *last_old_term_ && node::feature_level(keyspace) < kFeatureLevelMin)
+    report_violation(
+        fmt::format("entry {} was proposed and applied below the floor of the feature level", entry.index));
   const int64_t revision = keyspace.revision().value();
   compacted_revision_ = keyspace.compacted_revision();
   const keyspace::Effects& effects = keyspace.effects();
@@ -130,8 +133,7 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
                            .body = std::string(command.body),
                            .index = entry.index,
                            .error = keyspace.reply().error,
-                           .term_began_at = term_began_at_,
-                           .feature_level = node::feature_level(keyspace).value_or(0)};
+                           .term_began_at = term_began_at_};
   for (const keyspace::RecordChange& change : effects.records) {
     const keyspace::Record* record = change.deleted ? nullptr : view.system_record(change.key);
     commanded.records.push_back(

@@ -39,9 +39,6 @@ enum class NodeOutcome : uint8_t {
   kRefused,  // known never to take effect
 };
 
-// The feature level from which delays run on the replicated clock, and queues have settings.
-inline constexpr uint64_t kTimersLevel = 6;
-
 // A client operation and its result. A swap puts the key if its mod revision equals `expected`, and otherwise reads it.
 struct NodeOperation {
   enum class Kind : uint8_t { kGet, kPut, kSwap, kDelete } kind = Kind::kGet;
@@ -66,8 +63,15 @@ class NodeCheck {
     bool unbounded_clock_drift = false;
     // Set for runs without faults, in which leases must also expire promptly.
     bool is_fault_free = false;
+    bool starts_below_floor = false;
   };
-  explicit NodeCheck(const Options& options) : options_(options) {}
+  explicit NodeCheck(const Options& options) : options_(options) {
+    if (!options.starts_below_floor) note_upgrade_of_all();
+  }
+
+  // All servers from below the floor have stopped. No later leader may commit anything before it has raised the level.
+  void note_upgrade_of_all() { last_old_term_ = newest_leader_term_; }
+  [[nodiscard]] bool is_before_upgrade_of_all() const { return !last_old_term_; }
 
   // Returns the first violation, or "". Later violations are ignored, since they usually follow from the first.
   [[nodiscard]] const std::string& violation() const { return violation_; }
@@ -138,7 +142,6 @@ class NodeCheck {
     LogIndex index;
     keyspace::ErrorId error = keyspace::ErrorId::kNone;
     Instant term_began_at{};  // when a server first applied an entry of this entry's term
-    uint64_t feature_level = 1;
     std::map<std::string, keyspace::Usage> namespace_usage;
   };
   // An Observer is notified once of each committed entry: first its command, then its events, then the leases it ended,
@@ -206,6 +209,7 @@ class NodeCheck {
   int64_t compacted_revision_ = 0;
   Term applied_term_;
   Term newest_leader_term_;
+  std::optional<Term> last_old_term_;
   Instant term_began_at_{};
   std::map<std::string, int64_t> revision_by_value_;  // the revision that wrote each value
   std::map<LeaseId, LeaseValidity> lease_validity_;

@@ -59,8 +59,7 @@ std::optional<NodeResponse> response_of(const net::GrpcStatus& status) {
   if (status.ok()) return NodeResponse{.outcome = NodeOutcome::kDone};
   // These changes of the settings and members are refused in words of their own.
   if (status.code == static_cast<uint32_t>(keyspace::GrpcCode::kFailedPrecondition) && status.reason.empty() &&
-      (status.message.starts_with("NOT_YET") || status.message.contains("remove the replica") ||
-       status.message.contains("needs three voters"))) {
+      (status.message.contains("remove the replica") || status.message.contains("needs three voters"))) {
     return NodeResponse{.outcome = NodeOutcome::kRefused};
   }
   if (status.reason == reason::kUnhealthy) return NodeResponse{.outcome = NodeOutcome::kRefused, .error = kUnhealthy};
@@ -168,7 +167,8 @@ NodeCluster::NodeCluster(World& world, const NodeKnobs& knobs, bool is_fault_fre
       knobs_(knobs),
       result_(result),
       check_({.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound],
-              .is_fault_free = is_fault_free}),
+              .is_fault_free = is_fault_free,
+              .starts_below_floor = knobs.upgrade_of_all_after > Duration()}),
       random_(world.decisions().generator("node.cluster")),
       machines_(world.size()),
       lock_clients_(world, *this, check_, knobs_, result),
@@ -261,6 +261,7 @@ bool NodeCluster::is_caught_up(size_t node) {
 
 void NodeCluster::start_workloads() {
   if (knobs_.rolling_upgrade_after > Duration()) schedule_rolling_upgrade();
+  if (knobs_.upgrade_of_all_after > Duration()) schedule_upgrade_of_all();
   for (const auto& each : workloads_) each->start();
 }
 
@@ -482,6 +483,22 @@ void NodeCluster::schedule_rolling_upgrade() {
     });
     at += 3 * kUpgradeDowntime;
   }
+}
+
+// The last server may stay away for a while, since the level must rise without it.
+void NodeCluster::schedule_upgrade_of_all() {
+  world_.scheduler().schedule(std::max(world_.now(), Scheduler::kStartTime + knobs_.upgrade_of_all_after), [this] {
+    if (!healed_machines_.empty()) return;
+    for (size_t node = 0; node < machines_.size(); ++node) {
+      const bool is_late = node + 1 == machines_.size() && random_.coin();
+      world_.request_crash(node, CrashMode::kProcessKilled, (is_late ? 30 : 1) * kUpgradeDowntime);
+    }
+    // This runs after the crashes, which are scheduled for the same instant.
+    world_.scheduler().schedule(world_.now(), [this] {
+      check_.note_upgrade_of_all();
+      ++result_.counts["upgrades of all servers"];
+    });
+  });
 }
 
 void NodeCluster::schedule_operation(size_t client, Duration after) {

@@ -188,6 +188,7 @@ class NodeCluster final : public Host {
   void handle_lease_response(size_t holder, uint64_t request_number, bool grants, const NodeResponse& answer);
   void run_admin_action();
   void schedule_rolling_upgrade();
+  void schedule_upgrade_of_all();
   void change_settings();
   void change_namespaces();
   void change_election_timeout();

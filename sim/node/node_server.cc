@@ -213,10 +213,9 @@ void NodeServer::start_replica(node::RecoveredReplica found) {
   options.raft.group = node::kRaftGroup;
   options.raft.self = member_id_of(node_);
   options.raft.boot = boot_;
-  options.feature_level_max = boot_.value() >= knobs_.upgrade_at_boot ? kFeatureLevelMax : 1;
-  if (world_.now() < Scheduler::kStartTime + knobs_.rolling_upgrade_after && !knobs_.is_spare[node_]) {
-    options.feature_level_max = knobs_.old_feature_level;
-  }
+  if (world_.now() < Scheduler::kStartTime + knobs_.rolling_upgrade_after && !knobs_.is_spare[node_])
+    options.feature_level_max = kFeatureLevelMin;
+  if (check_.is_before_upgrade_of_all()) options.feature_level_max = kFeatureLevelMin - 1;
   options.raft.seed = world_.decisions().generator("node.seed", id_.value() * 1'000'000 + boot_.value()).next();
   if (found.keyspace->applied().value() > 0) {
     check_.note_state(id_.value(), *found.keyspace);

@@ -79,12 +79,10 @@ struct NodeKnobs {
   uint32_t election_timeout_per_thousand = 0;
   bool adds_replicas = false;          // spare machines join as replicas
   size_t preferred_leader = SIZE_MAX;  // the machine that has a priority
-  uint64_t upgrade_at_boot =
-      // From this boot on, a server supports all feature levels instead of only the first. This simulates an upgrade.
-      1;
-  // A first member that starts within this time supports only `old_feature_level`. Then all are restarted in turn.
+  // Until this time the servers play a release from below the floor. Then all are stopped at once, and upgraded.
+  Duration upgrade_of_all_after{};
+  // A first member that starts within this time plays the previous release. Then all are restarted in turn.
   Duration rolling_upgrade_after{};
-  uint64_t old_feature_level = kTimersLevel - 1;
   std::vector<std::string> zones;  // by machine, or empty
   std::vector<bool> is_spare;      // machines outside the first configuration
   std::vector<WorkloadFactory> workloads;

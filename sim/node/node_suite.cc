@@ -75,13 +75,11 @@ NodeKnobs draw_node_knobs(const SwarmParameters& parameters) {
   if (random.coin() && !parameters.enabled[FaultKind::kDriftBeyondBound]) {
     knobs.clock_lease_per_thousand = static_cast<uint32_t>(random.between(uint64_t{10}, 200));
   }
-  // Simulate upgrades only without membership changes, because an old server could join after the feature level was
-  // raised.
-  if (knobs.membership_per_thousand == 0) knobs.upgrade_at_boot = 1 + random.below(4);
+  if (knobs.membership_per_thousand == 0) knobs.upgrade_of_all_after = random.below(4) * std::chrono::seconds(4);
   knobs.lock_clients = random.below(9);
   knobs.locks = 1 + random.below(3);
   if (random.coin()) knobs.election_timeout_per_thousand = static_cast<uint32_t>(random.between(uint64_t{50}, 300));
-  knobs.adds_replicas = knobs.upgrade_at_boot == 1 && random.chance(2, 3);
+  knobs.adds_replicas = knobs.upgrade_of_all_after == Duration() && random.chance(2, 3);
   if (random.chance(1, 3)) knobs.preferred_leader = random.below(parameters.nodes);
   return knobs;
 }
@@ -137,7 +135,7 @@ SwarmParameters draw_workload_parameters(uint64_t seed) {
 RunResult run_workloads(RunContext& context, const SwarmParameters& parameters, NodeKnobs knobs,
                         std::optional<size_t> outage_of) {
   knobs.is_spare.assign(parameters.nodes, false);
-  knobs.upgrade_at_boot = 1;
+  knobs.upgrade_of_all_after = {};
   RunResult result;
   result.parameters = describe(parameters);
   NodeServer::set_verbose(context.verbose);
@@ -219,7 +217,7 @@ void add_node_suite() {
       .name = "node", .description = "full servers and etcd clients under every kind of fault", .run = &run_node};
   suite.expected = SwarmLimits::everything().allowed;
   suite.coverage_mark_files = {"src/node/"};
-  suite.expected_counts = {"calls served by a replica", "election timeouts changed"};
+  suite.expected_counts = {"calls served by a replica", "election timeouts changed", "upgrades of all servers"};
   suite.rare_coverage_marks = {"change_queue_full", "change_passed_by", "leader_disk_full", "leader_unwilling_again",
                                // The suite node-space demands this mark.
                                "log_released_for_space",

@@ -154,7 +154,7 @@ void Region::step() {
 bool Region::make_standby_a_spare() {
   node::Replica& replica = *servers_[kStandby]->replica;
   if (replica.is_spare(member_of(kStandby)) || replica.membership_controller().record().swap_count > 0) return true;
-  if (replica.feature_level() < kUpkeepFeatureLevel) return false;
+  if (replica.is_below_floor()) return false;
   // The API makes a spare only of a new member.
   api::ReplicaRequests& requests = servers_[kStandby]->service->context().requests();
   replica.write(clock_.now(), requests.register_waiter(*servers_[kStandby]), {.kind = keyspace::CommandKind::kInternal},

@@ -56,7 +56,6 @@ uint64_t SchedulesCheck::runs_of(const std::string& name) const {
 
 void SchedulesCheck::on_command(const NodeCheck::AppliedCommand& command) {
   is_leaders_command_ = command.header.term != Term();
-  tracks_runs_ = command.feature_level >= kRunsFeatureLevel;
   if (is_leaders_command_) proposer_ = machine_of(command.header.origin);
   for (const NodeCheck::RecordChange& record : command.records) {
     if (!record.key.starts_with(coordination::kScheduleRecordPrefix)) continue;
@@ -109,7 +108,7 @@ void SchedulesCheck::check_run(const std::string& name, int64_t instant, Schedul
   };
   if (instant <= schedule.last_fired) report(fmt::format("again, after it had fired {}", schedule.last_fired));
   if (instant % periodic(schedule.definition.expression).seconds != 0) report("although that is none of its instants");
-  if (tracks_runs_ && periodic(schedule.definition.expression).is_fixed_time) {
+  if (periodic(schedule.definition.expression).is_fixed_time) {
     const int64_t local = instant + offset_for_proposer(schedule);
     if (local <= std::exchange(schedule.last_fired_local, local))
       report("for a local time that had passed by other rules");

@@ -76,7 +76,6 @@ class SchedulesCheck final : public NodeCheck::Observer {
   std::map<std::string, Schedule> schedules_;
   std::set<std::string> tasks_;
   std::vector<int64_t> highest_wall_seconds_;  // by machine
-  bool tracks_runs_ = false;                   // a lower feature level does not store the local time that has passed
   bool is_leaders_command_ = false;
   size_t proposer_ = 0;                                            // the machine
   std::map<std::string, coordination::ScheduleProgress> written_;  // by the current command

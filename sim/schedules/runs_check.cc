@@ -115,8 +115,6 @@ void RunsCheck::on_start(const std::string& task) {
   const auto found = schedules_.find(name);
   if (found == schedules_.end()) return;
   Schedule& schedule = found->second;
-  // This attempt's end may be proposed before the level rises, and is then not counted even if it is applied later.
-  if (command_.feature_level < kRunsFeatureLevel) schedule.own_runs.erase(task);
   if (schedule.is_known_to_queues && !schedule.definition.allows_overlap && !beside.empty())
     check_.report_violation(fmt::format("{} has started while {} runs", task, beside));
   if (schedule.unstarted.erase(task) > 0 && is_fault_free_ && ms_after_deadline(schedule, task) > kDeadlineSlackMs)
@@ -162,7 +160,6 @@ void RunsCheck::on_task(const std::string& task, bool is_put) {
 }
 
 void RunsCheck::check_failure(const Schedule& schedule, const std::string& task, v1::LastRun::State end) {
-  if (command_.feature_level < kRunsFeatureLevel) return;
   const coordination::RunTracking& tracking = schedule.progress.tracking;
   if (tracking.failed_in_a_row == 0 || (schedule.progress.last_task == key_of_run(task) && tracking.last_end != end))
     check_.report_violation(
@@ -175,7 +172,6 @@ int64_t RunsCheck::ms_after_deadline(const Schedule& schedule, const std::string
 }
 
 void RunsCheck::expect_record(const std::string& name, const std::string& what) {
-  if (command_.feature_level < kRunsFeatureLevel) return;
   records_.emplace(command_.index.value(), name + ": " + what);
 }
 

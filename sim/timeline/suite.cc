@@ -26,7 +26,7 @@ NodeKnobs draw_timeline_knobs(const SwarmParameters& parameters, bool has_faults
     knobs.storage.segment_bytes = wal::kSegmentBytesMin;
     knobs.replica.batch_bytes_max = knobs.replica.raft.bytes_per_message_max = wal::kSegmentBytesMin / 4;
   }
-  knobs.upgrade_at_boot = 1;
+  knobs.upgrade_of_all_after = {};
   knobs.replica.reads_pending_max = std::max<size_t>(knobs.replica.reads_pending_max, 64);
   knobs.replica.leases.expiries_per_second = std::max<uint64_t>(knobs.replica.leases.expiries_per_second, 100);
   knobs.replica.leases.inherited_expiries_per_second =

@@ -80,7 +80,7 @@ RunResult run_vectors(RunContext& context) {
   const SwarmParameters parameters = draw_swarm_parameters(context.seed, limits);
   NodeKnobs knobs = draw_node_knobs(parameters);
   knobs.is_spare.assign(parameters.nodes, false);
-  knobs.upgrade_at_boot = 1;
+  knobs.upgrade_of_all_after = {};
   RunResult result;
   result.parameters = describe(parameters);
   NodeServer::set_verbose(context.verbose);

@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "base/bytes.h"
-#include "base/feature_levels.h"
 #include "keyspace/common/requests.h"
 
 namespace conclave::access {

@@ -162,11 +162,7 @@ std::vector<Method> make_methods() {
        kReadOnly | kGrpcOnly},
       {"/conclave.v1.Moves/Export", inspection<coordination::kExportFacts>, needs::root, kExempt,
        kReadOnly | kGrpcOnly},
-      {"/conclave.v1.Moves/RaiseRevision", inspection<coordination::kRaiseRevision>, needs::root, kCoordination,
-       kAudited | kGrpcOnly},
       {"/conclave.v1.Moves/Import", inspection<coordination::kImportFacts>, needs::root, kData, kGrpcOnly},
-      {"/conclave.v1.Moves/Clear", inspection<coordination::kClearFacts>, needs::root, kCoordination,
-       kAudited | kGrpcOnly},
 
       {"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", kReflectionHandler, needs::nothing, kExempt,
        kOnLearners},

@@ -23,7 +23,6 @@ class Recurrence {
 
   [[nodiscard]] const TimeZone& zone() const { return zone_; }
   [[nodiscard]] bool is_fixed_time() const { return cron_ && cron_->is_fixed_time(); }
-  [[nodiscard]] bool has_last_day() const { return cron_ && cron_->has_last_day(); }
   // Returns nullopt if it is never due again.
   [[nodiscard]] std::optional<UnixSeconds> next_after(UnixSeconds instant) const;
 

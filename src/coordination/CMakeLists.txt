@@ -14,7 +14,7 @@ conclave_library(conclave_coordination
     claims/holders.cc move/copy_calls.cc move/prefix_calls.cc move/step_call.cc move/transitions.cc
     schedule/firing.cc schedule/schedule_calls.cc schedule/schedule_description.cc schedule/schedule_records.cc schedule/schedules.cc
     pool/failures.cc pool/placement.cc pool/pool_upkeep.cc pool/tune_call.cc work/worker_failures.cc work/balance_records.cc
-    work/failure_streak.cc schedule/runs.cc claims/claim_level.cc inspection/break_call.cc work/away_marks.cc queue/wait_reason.cc
+    work/failure_streak.cc schedule/runs.cc inspection/break_call.cc work/away_marks.cc queue/wait_reason.cc
     work/large_entry.cc queue/pass_call.cc inspection/team_sessions.cc work/declaration.cc work/task_attachments.cc work/item_errors.cc
     queue/outcome_call.cc queue/task_description.cc queue/attempt_history.cc queue/purge_call.cc queue/retry_call.cc
     inspection/break_session_call.cc
@@ -32,7 +32,7 @@ conclave_test(coordination_test
   SOURCES election/elections_test.cc election/name_watch_test.cc group/groups_test.cc claims/claim_queue_test.cc inspection/listing_test.cc
     claims/shared_lock_queue_test.cc pool/planner_test.cc pool/pools_test.cc queue/controls_test.cc queue/long_life_test.cc
     queue/queues_test.cc common/recipe_test.cc session/session_faults_test.cc coordinator_test.cc state_check_test.cc
-    timer/timers_test.cc pool/balance_test.cc pool/failures_test.cc queue/consumer_failures_test.cc claims/claim_level_test.cc
+    timer/timers_test.cc pool/balance_test.cc pool/failures_test.cc queue/consumer_failures_test.cc
     queue/away_test.cc queue/bad_days_test.cc session/old_requests_test.cc queue/turns_test.cc
     queue/attempt_history_test.cc queue/backlog_test.cc common/command_builder_test.cc
   DEPENDS conclave_coordination_checks)

@@ -133,10 +133,6 @@ void Coordinator::on_keep_alive_done(BackendRequestId request_id, std::span<cons
 void Coordinator::on_keep_alive_refused(BackendRequestId request_id) {
   impl_->renewer.on_renewal_failed(request_id);
 }
-void Coordinator::on_lease_ttl(Instant now, BackendRequestId request_id, int64_t left_ms) {
-  impl_->pending.answer(now, request_id, {.kind = RequestResult::Kind::kReady, .left_ms = left_ms});
-}
-
 // ---- State changes ----
 
 void Coordinator::on_applied(Instant now, const keyspace::Applied& applied, BackendRequestId request_id) {

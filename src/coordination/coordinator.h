@@ -55,7 +55,6 @@ class Coordinator {
   void on_keep_alive_done(BackendRequestId request_id,
                           std::span<const int64_t> ttl_ms);  // a TTL of zero means that the lease has ended
   void on_keep_alive_refused(BackendRequestId request_id);
-  void on_lease_ttl(Instant now, BackendRequestId request_id, int64_t left_ms);  // zero if the lease has ended
 
   // ---- State changes ----
   // Call this for every applied entry. `request_id` is that of the write that proposed it, or zero.

@@ -24,7 +24,6 @@ class RandomRun {
                                                     .events_per_entry_max = 3,
                                                     .pool_events_per_entry_max = 4,
                                                     .pool_keys_per_turn = 2}) {
-    if (seed % 5 == 0) backend_.level = 5;
     backend_.coordinator().set_leading(Term(backend_.term));
     for (int64_t session = 1; session <= 4; ++session) connect(session);
   }
@@ -206,7 +205,7 @@ class RandomRun {
       case 3:
       case 4:
       case 5:
-        if (const auto delayed = encode_expiry_with_lock_delay(backend_.view(), LeaseId(session), backend_.level)) {
+        if (const auto delayed = encode_expiry_with_lock_delay(backend_.view(), LeaseId(session))) {
           apply(*delayed);
         } else {
           backend_.expire(session);

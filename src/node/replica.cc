@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <variant>
 
-#include "base/feature_levels.h"
 #include "base/overloaded.h"
 #include "raft/codec.h"
 
@@ -124,6 +123,7 @@ void Replica::tick(Instant now) {
 void Replica::flush(Instant now) {
   context_.needs_flush = false;
   expire_requests(now);
+  const bool was_below_floor = state_.is_below_floor();
   applier_.apply_committed(now);
   if (lease_manager_.is_loading()) {
     lease_manager_.load_next_batch(now);
@@ -147,6 +147,11 @@ void Replica::flush(Instant now) {
   preferred_leader_.transfer_if_due(now, [&](NodeId peer) { return !wall_clocks_.far_offset_of(now, peer); });
   // Apply again in case the steps above committed entries, as can happen in a single-server cluster.
   applier_.apply_committed(now);
+  if (was_below_floor && !state_.is_below_floor()) {
+    // The requests that have waited for the floor may go now.
+    read_queue_.schedule_retry(now);
+    context_.needs_flush = true;
+  }
   read_queue_.recheck_unknown_leases(now);
   read_queue_.serve_ready_reads();
   disk_budget_.measure_if_due(now);
@@ -182,10 +187,7 @@ void Replica::on_role_changed(Instant now) {
 
 void Replica::announce_condition(Instant now) {
   // A full log must admit deletions and open its reserve, also on a server that has lost its snapshot.
-  StorageState storage = disk_budget_.is_log_full() ? StorageState::kLogFull : storage_state();
-  // Older builds would refuse the announcement.
-  if (storage == StorageState::kNoSnapshotRoom && feature_level() < kSnapshotSpaceFeatureLevel)
-    storage = StorageState::kLow;
+  const StorageState storage = disk_budget_.is_log_full() ? StorageState::kLogFull : storage_state();
   leadership_policy_.set_condition(now, storage,
                                    membership_controller_.record().permit_of(context_.options.raft.self) != nullptr);
 }

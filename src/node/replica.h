@@ -12,6 +12,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -120,7 +121,14 @@ class Replica final : private RaftDriver::Listener {
   [[nodiscard]] WallClocks& wall_clocks() { return wall_clocks_; }
   [[nodiscard]] const WallClocks& wall_clocks() const { return wall_clocks_; }
   [[nodiscard]] const ReplicaCounters& counters() const { return context_.counters; }
-  [[nodiscard]] uint64_t feature_level() const { return settings_.feature_level(); }
+  [[nodiscard]] uint64_t feature_level() const { return state_.feature_level(); }
+  // Until the cluster has reached the floor (features.h), writes and linearizable reads wait.
+  [[nodiscard]] bool is_below_floor() const { return state_.is_below_floor(); }
+  // Returns true if this server follows a leader of the previous release that does not raise the level to the floor.
+  [[nodiscard]] bool is_stuck_below_floor(Instant now) const {
+    return is_below_floor() && !driver_.is_leader() && lag(now) != Duration::max();
+  }
+  [[nodiscard]] std::optional<uint64_t> feature_level_raised_from() const { return settings_.raised_from(); }
   [[nodiscard]] size_t writes_pending() const { return write_queue_.size(); }
   // Returns the size of the bulk writes that wait for their window, and the size of that window (write_window.h).
   [[nodiscard]] size_t bulk_write_bytes_waiting() const { return write_queue_.bulk_bytes_waiting(); }

@@ -62,13 +62,12 @@ bool is_eligibility_frame(const std::string& frame) {
   return is_kind(frame, FrameKind::kLeaderEligibility);
 }
 
-// Simulates older builds, which do not announce their eligibility to lead.
 void drop_eligibility_frames(Group& group) {
   while (group.queued_messages() > 0) group.drop(0);
   group.should_drop = [](uint64_t, uint64_t, const std::string& frame) { return is_eligibility_frame(frame); };
 }
 
-// With older builds, the leader must keep trying, because a transfer's target may be down or also full.
+// If announcements are lost, the leader must keep trying, because a transfer's target may be down or also full.
 TEST(ReplicaTest, ALeaderWhoseDiskIsFullHandsOverUntilSomebodyHasSpace) {
   Group group(3);
   drop_eligibility_frames(group);

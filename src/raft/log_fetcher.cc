@@ -101,8 +101,7 @@ void Raft::handle(const Header& header, const FetchReply& reply) {
   }
   if (header.term > vote_.term) become_follower(header.term, NodeId());
   if (!reply.ok) {
-    // Always back up by an entry. Up to release 0.6, a peer whose log starts at the refused position names that again.
-    const Position prev = log_.last_at_or_before(std::min(reply.prev.index, fetch_.prev.index.prev()), reply.prev.term);
+    const Position prev = log_.last_at_or_before(reply.prev.index, reply.prev.term);
     const bool progress =
         prev.index < fetch_.prev.index && prev.index >= state_.commit() && reply.prev.index >= log_.start().index;
     if (!progress || ++fetch_.attempts > kMembersMax * 16) {

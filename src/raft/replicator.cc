@@ -131,18 +131,9 @@ void Raft::handle(const Header& header, const AppendReply& reply) {
   peer->last_response_at = context_.now;
   peer->has_responded = true;
   // A refusal that names no entry is only a sign of life, which a follower gives while a large frame arrives.
-  if (reply.ok || reply.rejected_prev_index != LogIndex()) {
+  if (reply.ok || reply.rejected_prev_index != LogIndex())
     peer->denies_match = !reply.ok && reply.rejected_prev_index <= peer->match;
-    // Up to release 0.6, a follower that catches up may overwrite what it has acknowledged, though never an entry of
-    // its present term. Without backing up further, this leader could never replicate to it again.
-    if (peer->denies_match && peer->match < first_index_of_term_) {
-      peer->match = LogIndex();
-      peer->denies_match = false;
-    }
-  }
-  // Up to release 0.6, a follower refuses an append of an earlier term with that append's round, and without a hint.
-  const bool answers_this_term = reply.ok || reply.match_hint != Position();
-  if (answers_this_term && reply.round > peer->round) peer->round = reply.round;
+  if (reply.round > peer->round) peer->round = reply.round;
   if (reply.promised_not_to_vote && reply.round >= first_promise_round_ &&
       heartbeat_round_ - reply.round < round_start_times_.size()) {
     const Instant started_at = round_start_times_[reply.round.value() % round_start_times_.size()];

@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "base/bytes.h"
-#include "base/feature_levels.h"
 
 namespace conclave::timeline {
 

@@ -77,7 +77,7 @@ void Recorder::on_command(const Stamp& stamp, const keyspace::CommandHeader& hea
     const keyspace::Keyspace& keyspace = *keyspace_;
     before_state_replaced();
     load(keyspace, stamp);
-    batch_.cause_of_gap = cause_of_flood();
+    batch_.cause_of_gap = GapCause::kFlood;
     return;
   }
   stamp_ = stamp;
@@ -133,7 +133,7 @@ bool Recorder::select_events(uint64_t first, const Stamp& stamp) {
     add_gap(batch_.gaps, {.stream = stream,
                           .after = {stamp.moment.index - 1, stamp.moment.earliest_ms},
                           .through = {stamp.moment.index, stamp.moment.latest_ms},
-                          .cause = cause_of_flood()});
+                          .cause = GapCause::kFlood});
   }
   return true;
 }
@@ -192,10 +192,6 @@ void Recorder::begin_batch(GapCause cause_of_gap) {
   unlisted_.clear();
 }
 
-GapCause Recorder::cause_of_flood() const {
-  return options_.feature_level() >= kFloodGapFeatureLevel ? GapCause::kFlood : GapCause::kSize;
-}
-
 void Recorder::keep_batch_small() {
   if (unlisted_.size() * sizeof(void*) > options_.pending_bytes_max) {
     unlisted_.clear();
@@ -217,7 +213,7 @@ void Recorder::drop_records(StreamId stream) {
   batch_bytes_ -= records.size();
   Gap gap{.stream = stream,
           .after = {UINT64_MAX, INT64_MAX},
-          .cause = stamp_.now - batch_filled_since_ > kSlowStoreAfter ? GapCause::kDisk : cause_of_flood()};
+          .cause = stamp_.now - batch_filled_since_ > kSlowStoreAfter ? GapCause::kDisk : GapCause::kFlood};
   Record record;
   for (ByteReader reader(records); !reader.rest().empty() && decode(reader, record, Fields::kForIndex);) {
     gap.after = {std::min(gap.after.index, record.end.index - 1), std::min(gap.after.ms, record.begin.earliest_ms)};
@@ -821,7 +817,6 @@ void Recorder::count(ByteView task, Cause cause, std::optional<Duration> ran) {
 
 // These go to the stream of the grants, so that a busy queue does not push out the past of a nightly job.
 void Recorder::write_schedule_event(const ScheduleEvent& event) {
-  if (options_.feature_level() < kRunsFeatureLevel) return;
   const std::string by = is_operators_call() ? author() : "";
   write_event(stream_of(id_of(keyspace_->namespaces().of_name(event.schedule)).value(), false),
               {.kind = Kind::kSchedule,

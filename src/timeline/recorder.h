@@ -44,7 +44,6 @@ class Recorder {
     size_t pending_bytes_max = size_t{16} << 20;
     // Examining all of a larger entry would delay the server, so the waiting tasks that it deletes become a gap.
     uint64_t events_per_entry_max = 65'536;
-    std::function<uint64_t()> feature_level;
     std::function<std::string(uint64_t user)> name_of_user;
     std::function<std::string(NodeId server)> name_of_server;
   };
@@ -123,7 +122,6 @@ class Recorder {
   [[nodiscard]] static Record record_of(const Grant& grant);
   void keep_batch_small();
   void drop_records(StreamId stream);
-  [[nodiscard]] GapCause cause_of_flood() const;
   // Fills `events_`. Returns false if the entry is too large even for that.
   [[nodiscard]] bool select_events(uint64_t first, const Stamp& stamp);
 

@@ -216,11 +216,9 @@ ROWS = [
     row(any_user, "v1.Timeline/Query", variant="of all"),
     row(root, "v1.Moves/Describe", {"name": "absent"}),
     *(row(root, f"v1.Moves/{method}", {"expected": {"name": "absent"}}) for method in ("Step", "ReadCopy", "WriteCopy")),
-    row(root, "v1.Moves/Holders", prefix),
+    row(root, "v1.Moves/Holders", {"name": "absent"}),
     row(root, "v1.Moves/Export", prefix),
-    row(root, "v1.Moves/RaiseRevision", {"revision": 1}),
     row(root, "v1.Moves/Import", lambda c: {"fence": {"key": c.key}, "facts": [{"name": queue(c).encode(), "queue": {"attempts": 2}}]}),
-    row(root, "v1.Moves/Clear", lambda c: {"fence": {"key": c.key}, **prefix(c)}),
 
     row(any_user, "v1.Sessions/Open", lambda c: c.new_session()),
     row(owner, "v1.Sessions/KeepAlive", lambda c: {"identity": owned(c)}),

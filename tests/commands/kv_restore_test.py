@@ -63,7 +63,6 @@ class Restores(shell.Shell):
         super().setUp()
         self.servers = self.start_cluster(self.nodes)
         self.endpoint = self.servers.servers[0].endpoint
-        wait_until("the feature level is reached", lambda: int(self.json("settings")["feature_level"]) >= 7)
 
     def put(self, key, value="v", **more):
         call(self.endpoint, "/v3/kv/put", key=encoded(key), value=encoded(value), **more)

@@ -19,8 +19,6 @@ class TwoClusters(shell.Shell):
         self.destination = self.start_cluster().endpoints
         self.source = self.start_cluster().endpoints
         self.there = ("--endpoints", self.destination)
-        for where in ((), self.there):
-            wait_until("the feature level is reached", lambda where=where: int(self.json("settings", *where)["feature_level"]) >= 8)
         self.conclave("namespace", "create", "pay", "--quota", "64MiB")
         self.move = ("namespace", "move", "pay", "--to", self.destination, "--yes", "--grace", "0")
 

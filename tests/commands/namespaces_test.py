@@ -10,7 +10,6 @@ from harness.shell import wait_until
 
 class Namespaces(shell.Shell):
     def create(self, *arguments):
-        wait_until("the feature level is reached", lambda: int(self.json("settings")["feature_level"]) >= 7)
         return self.conclave("namespace", "create", *arguments)
 
     def findings(self):

@@ -21,7 +21,6 @@ class Runs(shell.Shell):
     def setUp(self) -> None:
         super().setUp()
         self.endpoint = self.start_cluster().endpoints
-        wait_until("the feature level is reached", lambda: int(self.json("settings")["feature_level"]) >= 9)
         self.conclave("queue", "create", "q", "--attempts", "1")
 
     def take(self, queue: str = "q") -> str:

@@ -14,11 +14,6 @@ from harness.shell import wait_until
 
 
 class WithSchedules(shell.Shell):
-    def start_at_level(self, nodes=1):
-        servers = self.start_cluster(nodes)
-        wait_until("the feature level is reached", lambda: int(self.json("settings")["feature_level"]) >= 8)
-        return servers
-
     def tick(self, name="tick", queue="q"):
         self.conclave("schedule", "create", name, "@every 1s", "--queue", queue, "--overlap", "allow")
 
@@ -45,7 +40,7 @@ class WithSchedules(shell.Shell):
 class Commands(WithSchedules):
     def setUp(self):
         super().setUp()
-        self.start_at_level()
+        self.start_cluster()
 
     def test_a_schedule_is_created_changed_run_and_deleted(self):
         create = ("schedule", "create", "billing/leap", "30 2 29 2 *", "--time-zone", "Europe/Berlin", "--queue", "billing/jobs")
@@ -88,7 +83,7 @@ class Commands(WithSchedules):
 
 class Faults(WithSchedules):
     def test_runs_go_on_after_the_leader_is_killed(self):
-        servers = self.start_at_level(3)
+        servers = self.start_cluster(3)
         self.tick()
         self.wait_for_runs(1)
         leader = servers.leader()
@@ -99,7 +94,7 @@ class Faults(WithSchedules):
         self.check_accounts()
 
     def test_no_run_is_made_up_after_a_restore(self):
-        server = self.start_at_level().servers[0]
+        server = self.start_cluster().servers[0]
         self.tick()
         self.wait_for_runs(1)
         self.conclave("snapshot", "save", "saved")
@@ -116,8 +111,8 @@ class Faults(WithSchedules):
         self.check_accounts()
 
     def test_schedules_move_with_their_namespace(self):
-        there = ("--endpoints", self.start_at_level().endpoints)
-        source = self.start_at_level().endpoints
+        there = ("--endpoints", self.start_cluster().endpoints)
+        source = self.start_cluster().endpoints
         self.conclave("namespace", "create", "pay", "--schedules", "50")
         self.tick("pay/tick", "pay/q")
         # Together they exceed what one page of the copy may have.

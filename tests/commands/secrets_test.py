@@ -14,7 +14,6 @@ class Secrets(shell.Shell):
     def setUp(self):
         super().setUp()
         (self.server,) = self.start_cluster().servers
-        wait_until("the feature level is reached", lambda: int(self.json("settings")["feature_level"]) >= 10)
 
     def enable(self):
         for name in "root", "app":

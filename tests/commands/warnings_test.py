@@ -16,11 +16,6 @@ class Warnings(shell.Shell):
     def said(self, *arguments):
         return self.refusal(*arguments, code=OK)
 
-    def start_cluster(self, nodes=1, **more):
-        servers = super().start_cluster(nodes, **more)
-        wait_until("the feature level is reached", lambda: int(self.json("settings")["feature_level"]) >= 10)
-        return servers
-
     def test_restoring_a_backup_without_keys(self):
         self.start_cluster()
         for name in "empty", "full":

@@ -105,12 +105,6 @@ export class Cluster {
     return eventually(() => this.call('/v1/namespace/create', { name, limits }));
   }
 
-  /** A new cluster refuses results, and drops stack traces, until it has raised its feature level. */
-  async reachFeatureLevel() {
-    await eventually(() => this.call('/v1/queue/create', { name: 'probe', settings: { keep_result_ms: 1000 } }));
-    await this.call('/v1/queue/delete', { name: 'probe' });
-  }
-
   async leader() {
     return eventually(async () => (await this.call('/v1/cluster/status')).servers.find(({ role }) => role === 'leader').name);
   }

@@ -19,7 +19,6 @@ const FINDING_LIMIT_MS = 120_000;
 let browser, cluster, worker;
 before(async () => {
   [browser, cluster] = await Promise.all([launchBrowser(), Cluster.start(1)]);
-  await cluster.reachFeatureLevel();
   worker = await cluster.openSession('host-a pid 1');
 });
 after(() => Promise.all([browser?.close(), cluster?.stop()]));

@@ -182,7 +182,6 @@ try {
   await inTab((page) => shootAll(page, { 'empty': '#/locks', 'empty-overview': '#/' }));
   await cluster.createNamespace('shop', { stored_bytes: 64 << 20, sessions: 200 });
   await cluster.createNamespace('payments', { written_bytes_per_second: 2 << 20 });
-  await cluster.reachFeatureLevel();
   await Promise.all(['invoices', 'webhooks'].map((queue, index) => workOn(cluster, queue, index)));
   const scene = await makeScene(cluster);
   await inTab(shootReadme, { colorScheme: 'dark' });

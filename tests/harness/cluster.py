@@ -5,7 +5,6 @@ has a limit. Ports lie below the range that the kernel takes for outgoing connec
 finds its port free again.
 """
 import atexit
-import contextlib
 import json
 import os
 import pathlib
@@ -18,7 +17,7 @@ import subprocess
 import tempfile
 
 from harness import HOST, ROOT, SKIPPED
-from harness.calls import fetch, metrics
+from harness.calls import fetch
 from harness.child import cpu_seconds, popen
 from harness.wait import Timeout, wait_until
 
@@ -266,14 +265,6 @@ class Cluster:
             if done.returncode != 0:
                 raise Timeout(f"init ended with {done.returncode}: {done.stderr}")
         self.wait_healthy()
-        if self.system == "conclave":
-            self._wait_for_features()
-
-    def _wait_for_features(self):
-        """A new cluster is healthy one write before its feature level rises. That of the first release never does."""
-        with contextlib.suppress(Timeout):
-            wait_until("the feature level has risen",
-                       lambda: all(metrics(server).get("conclave_feature_level") != 1 for server in self.servers), 10)
 
     def wait_healthy(self, limit=60.0):
         for server in self.servers:

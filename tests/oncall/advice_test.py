@@ -282,7 +282,7 @@ class Work(Advice):
         kill, = self.advice_for("retired_session")
         self.type_and_confirm(kill)
         self.wait_healed("retired_session")
-        self.conclave("lock", "report", "--try", "--", "true")
+        self.conclave("lock", "report", "--wait", "1m", "--", "true")
 
     def keep_alive(self, server, lease):
         job = Child(["etcdctl", "--endpoints", server.endpoint, "lease", "keep-alive", f"{lease:x}"], env=self.environment)

@@ -27,7 +27,6 @@ class Schedules(Advice):
     def setUp(self):
         super().setUp()
         self.server = self.start_alone()
-        wait_until("the feature level is reached", lambda: int(self.json("settings")["feature_level"]) >= 8)
 
     def wait_for_run(self):
         before = self.json("schedules", "s")["runs"]

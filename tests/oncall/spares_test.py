@@ -17,7 +17,6 @@ from harness.shell import CONCLAVE, wait_until
 class Upkeep(Advice):
     def start_three(self):
         servers = self.start_cluster(3)
-        wait_until("feature level 8", lambda: int(self.json("settings")["feature_level"]) >= 8)
         return servers
 
     def roles(self):
@@ -115,7 +114,6 @@ class Permits(Upkeep):
 
     def test_it_refuses_at_once_with_one_voter_or_a_wrong_name(self):
         self.start_alone()
-        wait_until("feature level 8", lambda: int(self.json("settings")["feature_level"]) >= 8)
         self.assertIn("needs three voters", self.refusal("member", "may-stop", "n1", code=FALSE))
         self.assertIn("member 'n9' not found", self.refusal("member", "may-stop", "n9", code=FALSE))
 

@@ -1,12 +1,12 @@
 #!/usr/bin/python3
 """An upgrade of servers that have TLS beyond loopback, but ask for no certificate: their clients are never turned away.
 
-anonymous_clients.py [--conclave BINARY] [--before BINARY]
+anonymous_clients.py [--conclave BINARY]
 """
 import hashlib
 import sys
 
-from backups import Problem, expect, main
+from steps import Problem, expect, main
 from upgrade import MixedCluster, build_of
 
 from harness.codes import PERMISSION, USAGE
@@ -83,11 +83,11 @@ def with_access_control(old, new):
 
 
 def run(options):
-    old = str(options.before or build_of(RELEASE))
+    old = str(build_of(RELEASE))
     without_access_control(old, options.conclave)
     with_access_control(old, options.conclave)
 
 
 if __name__ == "__main__":
     enter_own_network()
-    sys.exit(main(run, __doc__, RELEASE))
+    sys.exit(main(run, __doc__))

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Three servers of the first release of the formats are replaced one by one by this build, and back, while clients write,
+"""Three servers of the previous release are replaced one by one by this build, and back, while clients write,
 hold locks, lead and stand in line. In each direction a server loses its disk. Nothing that was acknowledged may be
 lost, and no session may end.
 
@@ -21,9 +21,8 @@ from harness import ROOT
 from harness import cluster as clusters
 from harness.calls import Refused, encoded, fetch
 from harness.child import Child
-from harness.releases import commit_of
+from harness.releases import LAST_RELEASE
 
-FIRST_RELEASE = commit_of("0.1.0")
 HOLDERS = 4
 WRITERS = 4
 SESSION_TTL_MS = 20_000
@@ -250,7 +249,6 @@ def run(options):
             for load in loads:
                 load.thread.start()
             time.sleep(BETWEEN_SECONDS)
-            # The build before may not know that the level can be held: a server of this one is asked, before the last is replaced.
             replace_all(cluster, options.conclave, "this build",
                         lambda endpoint: conclave(options, endpoint, "setting", "feature-level", "hold"), loses_disk=True)
             if "feature level is held" not in conclave(options, cluster.endpoints, "status"):
@@ -275,7 +273,7 @@ def run(options):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--from", dest="before", default=FIRST_RELEASE, help="the commit whose servers are replaced")
+    parser.add_argument("--from", dest="before", default=LAST_RELEASE.commit, help="the commit whose servers are replaced")
     parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="this build")
     parser.add_argument("--holder", default=str(ROOT / "build/release/client_holder"), help="the binary of tests/client/holder.cc")
     problems = run(parser.parse_args())

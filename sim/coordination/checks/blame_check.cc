@@ -52,7 +52,7 @@ void BlameCheck::on_step(const Step& step) {
   }
   for (const auto& [name, owner] : step.assigned) {
     const auto task = history_.tasks().find(name);
-    if (task == history_.tasks().end() || task->second.is_legacy) continue;
+    if (task == history_.tasks().end()) continue;
     attempts_[name].excused_in_term.reset();
     possible_by_assignment_[{name, owner.token}] = attempts_[name].possible();
   }
@@ -118,7 +118,7 @@ void BlameCheck::on_failed(const Step& step, const Name& name, const QueueHistor
 
 void BlameCheck::check_dead(const Step& step, const Name& name, const QueueHistory::Task& task) {
   ++dead_count_;
-  if (task.is_legacy || (step.reported_token(name) != 0 && step.request->failed().do_not_retry())) return;
+  if (step.reported_token(name) != 0 && step.request->failed().do_not_retry()) return;
   const double allowed = attempts_allowed(name, task).least;
   if (attempts_[name].possible() >= allowed) return;
   history_.report(name,

@@ -19,7 +19,6 @@ bool belongs_to_cluster(const std::string& record) {
 }  // namespace
 
 void IdleCheck::on_command(const NodeCheck::AppliedCommand& command) {
-  feature_level_ = command.feature_level;
   if (is_needed_tick(command)) {
     last_tick_at_ = command.now;
   } else if (command.header.kind == keyspace::CommandKind::kInternal) {
@@ -62,8 +61,6 @@ std::string IdleCheck::describe_activity(Instant now) const {
 std::string IdleCheck::describe_leftover() const {
   const auto key = std::ranges::find_if(keys_, [](const std::string& one) { return !one.starts_with("key"); });
   if (key != keys_.end()) return fmt::format("everything was deleted, but key {} is left", *key);
-  // What earlier releases left behind is cleaned up only after the upgrade.
-  if (feature_level_ < kTimersLevel) return {};
   const auto left = std::ranges::find_if(records_, [](const auto& one) { return !belongs_to_cluster(one.first); });
   if (left == records_.end()) return {};
   std::string name = left->first;

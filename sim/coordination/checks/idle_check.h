@@ -34,7 +34,6 @@ class IdleCheck final : public NodeCheck::Observer {
 
   std::set<std::string> keys_;
   std::map<std::string, std::string, std::less<>> records_;
-  uint64_t feature_level_ = 1;
   Instant last_tick_at_{};
   Instant last_write_at_{};
   LogIndex last_write_index_;

@@ -107,10 +107,6 @@ void QueueHistory::on_owner_key_event(int64_t revision, const Name& name, const 
 
 void QueueHistory::on_command_end() {
   update_delays();
-  for (const auto& [name, before] : step_.put) {
-    tasks_.at(name).is_legacy =
-        feature_level() < kTimersLevel || old_delays_.contains(name) || old_failures_.contains(name);
-  }
   on_step_(step_);
   count_failures();
   update_consumers();
@@ -119,18 +115,10 @@ void QueueHistory::on_command_end() {
 
 void QueueHistory::update_delays() {
   for (const NodeCheck::RecordChange& change : step_.command.records) {
-    const auto update = [&change](std::set<Name>& names, const Name& name, bool is_new) {
-      if (!change.is_put) names.erase(name);
-      if (change.is_put && is_new) names.insert(name);
-    };
-    if (const auto timer = task_of_record("timer/task/", change.key)) {
-      // The leader also rewrites a timer to start it, which must not revive one that a later put has dropped.
-      update(timers_, *timer, step_.author == Author::kSession || step_.changes_record("later/", *timer));
-    } else if (const auto delay = task_of_record("later/", change.key)) {
-      update(old_delays_, *delay, true);
-    } else if (const auto failure = task_of_record("task/", change.key)) {
-      update(old_failures_, *failure, feature_level() < kTimersLevel);
-    }
+    const auto timer = task_of_record("timer/task/", change.key);
+    if (timer && !change.is_put) timers_.erase(*timer);
+    // The leader also rewrites a timer to start it, which must not revive one that a later put has dropped.
+    if (timer && change.is_put && step_.author == Author::kSession) timers_.insert(*timer);
   }
 }
 

@@ -25,8 +25,6 @@ class QueueHistory final : public NodeCheck::Observer {
     int64_t create_revision = 0;
     int64_t mod_revision = 0;
     LogIndex put_at;
-    // The task was put under the rules of an older feature level, or may have inherited a record from then.
-    bool is_legacy = false;
   };
   struct Owner {
     int64_t token = 0;
@@ -73,10 +71,9 @@ class QueueHistory final : public NodeCheck::Observer {
   [[nodiscard]] const std::map<std::string, SettingsHistory>& all_settings() const { return settings_; }
   [[nodiscard]] const SettingsHistory& settings(const std::string& queue) const;
   // Returns whether the servers have recorded a delay for the task, and have not ended it yet.
-  [[nodiscard]] bool is_delayed(const Name& name) const { return timers_.contains(name) || old_delays_.contains(name); }
+  [[nodiscard]] bool is_delayed(const Name& name) const { return timers_.contains(name); }
   // A server that lags may have missed the successes between the worker's failures, so all of those count here.
   [[nodiscard]] bool may_be_set_aside(const std::string& queue, LeaseId lease) const;
-  [[nodiscard]] uint64_t feature_level() const { return step_.command.feature_level; }
   // Returns the task that a record with this prefix is about.
   [[nodiscard]] static std::optional<Name> task_of_record(std::string_view prefix, std::string_view record);
 
@@ -101,8 +98,6 @@ class QueueHistory final : public NodeCheck::Observer {
   std::map<LeaseId, std::string> worker_names_;
   std::map<Name, uint32_t> failures_;  // by queue and worker
   std::set<Name> timers_;
-  std::set<Name> old_delays_;    // delays in the format before feature level 6
-  std::set<Name> old_failures_;  // the same for the records of failures
 };
 
 }  // namespace conclave::sim

@@ -42,8 +42,7 @@ void QueueLimitsCheck::on_step(const QueueHistory::Step& step) {
 }
 
 bool QueueLimitsCheck::may_pass_over(LeaseId lease, const Name& name) const {
-  const bool may_be_retry =
-      blame_.attempts_of(name).has_run || history_.tasks().at(name).is_legacy || name.first.ends_with(".dead");
+  const bool may_be_retry = blame_.attempts_of(name).has_run || name.first.ends_with(".dead");
   return may_be_retry && history_.may_be_set_aside(name.first, lease);
 }
 
@@ -116,7 +115,7 @@ void QueueLimitsCheck::update_lines(const QueueHistory::Step& step) {
     const bool is_running = owner != history_.owners().end();
     const bool is_delayed = history_.is_delayed(name);
     update(ready_since_, name, !is_running && !is_delayed);
-    update(in_line_since_, name, !is_delayed || (delays_.waits_for_retry(name) && !task.is_legacy));
+    update(in_line_since_, name, !is_delayed || delays_.waits_for_retry(name));
   }
 }
 
@@ -125,7 +124,7 @@ bool QueueLimitsCheck::is_held_back(const Name& name, const QueueHistory::Task& 
   if (settings.get("paused") != 0) return true;
   return settings.get("running_per_key_max") == 1 && std::ranges::any_of(history_.tasks(), [&](const auto& other) {
            return have_same_key(other.first, name) && is_older(other.first, other.second, name, task) &&
-                  (delays_.waits_for_retry(other.first) || other.second.is_legacy) && history_.is_delayed(other.first);
+                  delays_.waits_for_retry(other.first) && history_.is_delayed(other.first);
          });
 }
 
@@ -138,8 +137,7 @@ std::string QueueLimitsCheck::describe_pending_assignment() const {
         continue;
       // A worker that is set aside gets a last retry only every few minutes.
       const double attempts_max = history_.settings(name.first).get("attempts");
-      const bool may_be_last = history_.tasks().at(name).is_legacy ||
-                               blame_.attempts_of(name).possible() + 1 >= (attempts_max == 0 ? 10 : attempts_max);
+      const bool may_be_last = blame_.attempts_of(name).possible() + 1 >= (attempts_max == 0 ? 10 : attempts_max);
       if (may_be_last && may_pass_over(lease, name)) continue;
       return fmt::format("{} of {} waits, and session {:x} has room", name.second, name.first, lease.value());
     }

@@ -46,8 +46,8 @@ void TaskDelayCheck::on_step(const QueueHistory::Step& step) {
     requested_.erase(name);
     const Duration delay = step.request == nullptr ? Duration() : requested_delay(*step.request, name.second);
     if (delay > Duration()) begin(name, {.began = now, .least = delay, .most = delay});
-    // A delay from before the upgrade outlives a put. Any other that the servers record now was not asked for.
-    if (delay == Duration() && !history_.tasks().at(name).is_legacy) pending_[name] = {.began = now};
+    // Any delay that the servers record now was not asked for.
+    if (delay == Duration()) pending_[name] = {.began = now};
   }
   for (const auto& [name, owner] : step.released) {
     const auto task = history_.tasks().find(name);
@@ -59,10 +59,8 @@ void TaskDelayCheck::on_step(const QueueHistory::Step& step) {
                     : Delay{.began = now, .least = put_off, .most = put_off, .is_retry = step.request->has_postpone()});
   }
   if (step.author == QueueHistory::Author::kOperator) {
-    std::erase_if(requested_, [&](const auto& each) {
-      return (each.second.is_retry || history_.tasks().at(each.first).is_legacy) &&
-             step.changes_record("task/", each.first);
-    });
+    std::erase_if(requested_,
+                  [&](const auto& each) { return each.second.is_retry && step.changes_record("task/", each.first); });
   }
   std::erase_if(pending_, [this](const auto& each) { return !history_.is_delayed(each.first); });
   for (const NodeCheck::RecordChange& change : step.command.records) {
@@ -102,7 +100,7 @@ TaskDelayCheck::Delay TaskDelayCheck::retry_delay(const QueueHistory::Step& step
   };
   delay.least = whole_milliseconds(
       std::max(first.least, std::min(after(first.least, attempts.certain), longest.least) * (1 - kBackoffJitter)));
-  const double most_ms = task.is_legacy ? longest.most : after(first.most, attempts.possible()) * (1 + kBackoffJitter);
+  const double most_ms = after(first.most, attempts.possible()) * (1 + kBackoffJitter);
   delay.most = std::max(delay.most, whole_milliseconds(std::min(most_ms, longest.most)));
   return delay;
 }

@@ -478,14 +478,5 @@ TEST_F(AccessTest, TheAuditTrailNamesChangesAndRefusalsButNoSecrets) {
                                                       "root|/etcdserverpb.Auth/RoleDelete|role: \"bob\"|unknown"}));
 }
 
-TEST(AccessLevel, NoUserIsAddedWhileAServerWouldNotCheck) {
-  testing::Cluster cluster({.replica = {.feature_level_max = kAccessFeatureLevel - 1}});
-  cluster.elect();
-  const auto added =
-      cluster.call("/etcdserverpb.Auth/UserAdd", testing::encode_request("/etcdserverpb.Auth/UserAdd", "name: 'u'"));
-  cluster.advance(3s);
-  EXPECT_EQ(added->outcome(), "9 etcdserver: not capable");
-}
-
 }  // namespace
 }  // namespace conclave::api

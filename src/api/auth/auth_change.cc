@@ -25,8 +25,7 @@ using keyspace::ErrorId;
 // Hashes the new password first, if there is one.
 class AuthChangeCall : public RulesChangeCall {
  public:
-  AuthChangeCall(Context& context, net::ServerCall& wire, const Method& method)
-      : RulesChangeCall(context, wire, method, kAccessFeatureLevel) {}
+  using RulesChangeCall::RulesChangeCall;
 
  protected:
   // Hashes the password in the background and then continues with the change.
@@ -61,8 +60,6 @@ class AuthChangeCall : public RulesChangeCall {
     return change.sign_out(request.name());
   }
   [[nodiscard]] ErrorId apply(Change& change, const pb::AuthUserGrantRoleRequest& request) {
-    const bool is_backup = rules().role_id(request.role()) == access::kBackupRoleId;
-    set_feature_level(is_backup ? kBackupRoleFeatureLevel : kAccessFeatureLevel);
     return change.grant_role(request.user(), request.role());
   }
   [[nodiscard]] ErrorId apply(Change& change, const pb::AuthUserRevokeRoleRequest& request) {
@@ -92,12 +89,6 @@ class AuthChangeCall : public RulesChangeCall {
     RulesChangeCall::on_closed();
   }
   void succeed() final { answer(method().is_native() ? std::string() : context().response()); }
-  void fail_for_feature_level() final {
-    if (feature_level() != kBackupRoleFeatureLevel) return fail(ErrorId::kNotCapable);
-    finish(status_of(native_error(keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
-                                  "the role backup needs feature level 8: upgrade all servers and, if the level is "
-                                  "held, run `conclave setting feature-level raise`")));
-  }
 
   [[nodiscard]] access::User new_user(bool no_password) {
     const auto random = load_le<access::UserId>(context().secure_random_bytes(sizeof(access::UserId)).data());

@@ -1,6 +1,6 @@
 // A rolling restart stops the next server as soon as the last one is healthy. So every kind of health check fails on
 // a restarted voter until it counts towards the quorum, although it already serves other requests. The same holds for a
-// server that has lost its files.
+// server that has lost its files, or whose cluster is below the floor of the feature level.
 #pragma once
 
 #include <string_view>
@@ -11,6 +11,9 @@
 namespace conclave::api {
 
 inline constexpr std::string_view kFilesLostReason = "files of the data directory are lost";
+inline constexpr std::string_view kBelowFloorReason =
+    "the cluster has not reached the feature level of 0.7. If this lasts, run `conclave setting feature-level raise` "
+    "on a server of 0.7, and upgrade or remove the members that are down or older";
 
 // It waits to hear from the other voters or, if it has lost its data, for the leader to admit it anew. An empty server
 // does not know its role yet, so it may be a voter.
@@ -30,7 +33,9 @@ inline constexpr std::string_view kFilesLostReason = "files of the data director
   if (context.options().access.refuses_anonymous && !context.gate().rules().enabled() &&
       context.replica().lag(context.now()) == Duration::max())
     return "this server has just started, and has not caught up yet";
-  return is_starting_voter(context) ? "this server has just started, and does not count towards the quorum yet" : "";
+  if (is_starting_voter(context)) return "this server has just started, and does not count towards the quorum yet";
+  // Otherwise the rise is under way, and the check's read waits for it.
+  return context.replica().is_stuck_below_floor(context.now()) ? kBelowFloorReason : "";
 }
 
 }  // namespace conclave::api

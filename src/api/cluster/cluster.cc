@@ -93,16 +93,12 @@ class SettingsCall final : public UnaryCall {
     if (request.settings().has_election_timeout_ms()) {
       if (timeout < node::kElectionTimeoutMin || timeout > node::kElectionTimeoutMax)
         return fail(GrpcCode::kInvalidArgument, "the election timeout must be from 100 ms to 10 s");
-      if (context().replica().feature_level() < kReplicasFeatureLevel)
-        return fail(GrpcCode::kFailedPrecondition, not_yet_text("the election timeout needs", kReplicasFeatureLevel));
       set_record(node::kElectionTimeoutSettingKey, timeout_text, command);
     }
     const std::string replace_after_text = std::to_string(request.settings().replace_after_ms());
     if (request.settings().has_replace_after_ms()) {
       if (!node::is_valid_replace_after(std::chrono::milliseconds(request.settings().replace_after_ms())))
         return fail(GrpcCode::kInvalidArgument, "replace-after must be from 5 s to 366 days, or 0 for never");
-      if (context().replica().feature_level() < kUpkeepFeatureLevel)
-        return fail(GrpcCode::kFailedPrecondition, not_yet_text("replace-after needs", kUpkeepFeatureLevel));
       set_record(node::kReplaceAfterSettingKey, replace_after_text, command);
     }
     if (command.operations.empty()) {
@@ -328,7 +324,6 @@ class MemberAdditionCall : public MembershipCall {
       return NodeId(member.id()) == id() || (has_name && NodeId(member.id()) != change_.replaced);
     };
     const bool replaces = change_.replaced.is_set();
-    const uint64_t level = context().replica().feature_level();
     if (replaces && !context().replica().raft().membership().contains(change_.replaced)) {
       fail(ErrorId::kMemberNotFound);
     } else if (replaces && context().replica().is_serving_replica(change_.replaced)) {
@@ -337,10 +332,6 @@ class MemberAdditionCall : public MembershipCall {
       fail(ErrorId::kPeerUrlExists);
     } else if (std::ranges::any_of(members, is_same)) {
       fail(ErrorId::kMemberExists);
-    } else if (replica_mark() == node::kSpareRecordValue && level < kUpkeepFeatureLevel) {
-      fail(GrpcCode::kFailedPrecondition, not_yet_text("spares need", kUpkeepFeatureLevel));
-    } else if (!replica_mark().empty() && level < kReplicasFeatureLevel) {
-      fail(GrpcCode::kFailedPrecondition, not_yet_text("replicas need", kReplicasFeatureLevel));
     } else {
       write_record(member_, record_index_of(id()), {}, replica_mark());
     }

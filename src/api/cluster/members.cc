@@ -70,13 +70,6 @@ bool has_used_up_spares(const node::Replica& replica) {
          count_spares(replica) == 0 && node::replace_after_setting(replica.keyspace()) > Duration::zero();
 }
 
-std::string not_yet_text(std::string_view what, uint64_t level) {
-  return fmt::format(
-      "NOT_YET: {} feature level {}: upgrade all servers and, if the level is held, run `conclave setting "
-      "feature-level raise`",
-      what, level);
-}
-
 std::optional<std::string> address_of_url(std::string_view url) {
   for (const std::string_view scheme : {"http://", "https://"}) {
     if (!url.starts_with(scheme)) continue;

@@ -26,9 +26,6 @@ using node::url_override_record_key;
 // Returns whether the cluster relies on spares, since one has replaced a voter, and has none left.
 [[nodiscard]] bool has_used_up_spares(const node::Replica& replica);
 
-// Returns the refusal of a feature that the cluster's level lacks. `what` is a phrase such as "replicas need".
-[[nodiscard]] std::string not_yet_text(std::string_view what, uint64_t level);
-
 // Extracts HOST:PORT from an http or https URL. Returns nullopt for anything else.
 [[nodiscard]] std::optional<std::string> address_of_url(std::string_view url);
 

@@ -27,9 +27,7 @@ class UpkeepCall : public UnaryCall {
     if (parse(message, request_)) read();
   }
   void on_state_readable() override {
-    if (context().replica().feature_level() < kUpkeepFeatureLevel) {
-      fail(keyspace::GrpcCode::kFailedPrecondition, not_yet_text("spares and permits need", kUpkeepFeatureLevel));
-    } else if (!context().replica().raft().membership().contains(member())) {
+    if (!context().replica().raft().membership().contains(member())) {
       fail(keyspace::ErrorId::kMemberNotFound);
     } else {
       on_member_found();

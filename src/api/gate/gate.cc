@@ -8,7 +8,6 @@
 #include "base/ascii.h"
 #include "base/base64.h"
 #include "keyspace/tables/clearance.h"
-#include "node/common/features.h"
 
 namespace conclave::api {
 namespace {
@@ -131,8 +130,8 @@ Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& c
   // Check access and namespaces before the quota, so that a caller whom they refuse cannot raise the NOSPACE alarm.
   Admission permit = permit_for(check.require_command(proposal.kind, proposal.canonical), proposal.retries);
   if (!permit) return permit;
-  // This server may not know the lease yet. Older builds would ignore the caller, and so apply the command differently.
-  if (check.lease_keys() && node::feature_level(keyspace).value_or(0) >= kLeaseOwnerCheckFeatureLevel)
+  // This server may not know the lease yet.
+  if (check.lease_keys())
     permit->lease_caller_ = check.namespace_id().is_set() ? check.namespace_id() : keyspace::kCallerInDefault;
   if (is_reserved(keyspace, proposal)) return std::unexpected(ErrorId::kReservedKeys);
   if (is_paused_grant(keyspace, proposal.kind, proposal.canonical)) return std::unexpected(ErrorId::kGrantsPaused);

@@ -8,10 +8,8 @@ namespace {
 class MoveCallsTest : public testing::NamespacesFixture {
  protected:
   static constexpr std::string_view kHolders = "/conclave.v1.Moves/Holders";
-  static constexpr std::string_view kRaiseRevision = "/conclave.v1.Moves/RaiseRevision";
   static constexpr std::string_view kExport = "/conclave.v1.Moves/Export";
   static constexpr std::string_view kImport = "/conclave.v1.Moves/Import";
-  static constexpr std::string_view kClear = "/conclave.v1.Moves/Clear";
   // It holds while the key does not exist.
   static constexpr std::string_view kFence = "fence { key: 'marker' }";
 
@@ -31,22 +29,6 @@ class MoveCallsTest : public testing::NamespacesFixture {
   }
 };
 
-TEST_F(MoveCallsTest, TheRevisionOnlyRisesAndAWatchGoesOn) {
-  const auto watch = call("", kWatch, "create_request { key: 'b/k' }");
-  for (const int asked : {5000, 10}) {
-    EXPECT_EQ(call("", kRaiseRevision, fmt::format("revision: {}", asked))->answer<v1::RevisionRaised>().revision(),
-              5000);
-  }
-  call_expecting_ok("", kPut, put_of("b/k"));
-  cluster_.advance(std::chrono::seconds(1));
-  EXPECT_EQ(cluster_.keyspace(cluster_.follower()).revision(), Revision(5001));
-  const auto last = watch->answer<etcdserverpb::WatchResponse>(1);
-  ASSERT_EQ(last.events_size(), 1);
-  EXPECT_EQ(last.events(0).kv().mod_revision(), 5001);
-  EXPECT_EQ(reason("", kRaiseRevision, "revision: -1"), "INVALID_REQUEST");
-  EXPECT_EQ(reason("", kRaiseRevision, "revision: 2305843009213693953"), "INVALID_REQUEST");
-}
-
 TEST_F(MoveCallsTest, HoldersAreThoseOfThePrefix) {
   for (const int session : {1, 2}) EXPECT_EQ(open_session("", session), "OK");
   call_expecting_ok("", kLocksAcquire, operation(1, "acquire { names: 'a' lock_delay_ms: 700 }"));
@@ -62,23 +44,18 @@ TEST_F(MoveCallsTest, AClaimThatHasLostItsLeaseIsStillAHolder) {
             R"(holders { key: "a/7" })");
 }
 
-TEST_F(MoveCallsTest, OnlyWhatBelongsToThePrefixIsExportedAndCleared) {
+TEST_F(MoveCallsTest, OnlyWhatBelongsToThePrefixIsExported) {
   EXPECT_EQ(import_facts("facts { name: 'a' queue {} } facts { name: 'a.b' queue {} } facts { name: 'a/q' queue {} } "
                          "facts { name: 'ab' queue {} } facts { name: 'a/p' pool { delay_ms: 5 } }"),
             "OK");
   EXPECT_EQ(exported("a/"), (std::vector<std::string>{R"(name: "a/p" pool { delay_ms: 5 })", R"(name: "a" queue { })",
                                                       R"(name: "a/q" queue { })"}));
-  call_expecting_ok("", kClear, fmt::format("{} prefix: 'a/'", kFence));
-  EXPECT_EQ(exported("a").size(), 2U);
-  EXPECT_EQ(describe("ann").usage().stored_bytes(), 0U);
 }
 
 TEST_F(MoveCallsTest, NothingChangesWithoutTheFence) {
   EXPECT_EQ(import_facts("facts { name: 'a/q' queue {} }"), "OK");
   call_expecting_ok("", kPut, put_of("marker"));
   EXPECT_EQ(import_facts("facts { name: 'a/r' queue {} }"), "GUARD_FAILED");
-  EXPECT_EQ(reason("", kClear, fmt::format("{} prefix: 'a/'", kFence)), "GUARD_FAILED");
-  EXPECT_EQ(reason("", kClear, "prefix: 'a/'"), "INVALID_REQUEST");
   EXPECT_EQ(exported("a/").size(), 1U);
 }
 
@@ -91,7 +68,6 @@ TEST_F(MoveCallsTest, BadFactsAreRefused) {
         "name: 'a/p' queue {}", "name: 'a/q' queue { attempts: 0 }", "name: 'a/r' pool { ends: true }", "queue {}"}) {
     EXPECT_EQ(import_facts(fmt::format("facts {{ {} }}", fact)), "INVALID_REQUEST") << fact;
   }
-  EXPECT_EQ(reason("", kClear, std::string(kFence)), "INVALID_REQUEST");
   EXPECT_EQ(reason("", kExport, "prefix: 'a/' cursor: '\\377'"), "OK");
 }
 

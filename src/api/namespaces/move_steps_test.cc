@@ -368,15 +368,10 @@ TEST_F(MoveStepsTest, AMoveBackThatIsUndoneLeavesTheNamespaceMoved) {
   EXPECT_EQ(describe("ann").usage().stored_bytes(), 0U);
 }
 
-TEST_F(MoveStepsTest, TheMoveOfVersion02IsRefused) {
-  EXPECT_EQ(reason("root", "/conclave.v1.Moves/Holders", "prefix: 'a/'"), "MOVE_CONFLICT");
+TEST_F(MoveStepsTest, TheMarkerOfAMoveOfVersion02KeepsItsNamespaceClosed) {
   call_expecting_ok("root", kUpdate, "name: 'ann' closed: true");
   call_expecting_ok("root", kPut, "key: '/conclave-move/ann' value: 'moved ee 0 '");
   EXPECT_EQ(reason("root", kUpdate, "name: 'ann' closed: false"), "MOVE_CONFLICT");
-  EXPECT_EQ(reason("root", "/conclave.v1.Moves/Clear",
-                   fmt::format("prefix: 'a/' fence {{ key: '/conclave-move/ann' mod_revision: {} }}",
-                               create_revision("/conclave-move/ann"))),
-            "MOVE_CONFLICT");
   EXPECT_EQ(take(MoveStep::BEGIN, other(MoveStatus::NONE)), "MOVE_CONFLICT");
 }
 

@@ -65,8 +65,7 @@ v1::Error no_such_namespace(std::string_view name) {
 template <class Request>
 class NamespaceChangeCall : public RulesChangeCall {
  public:
-  NamespaceChangeCall(Context& context, net::ServerCall& wire, const Method& method)
-      : RulesChangeCall(context, wire, method, kNamespacesFeatureLevel) {}
+  using RulesChangeCall::RulesChangeCall;
 
  protected:
   [[nodiscard]] const Request& request() const { return request_; }
@@ -95,15 +94,6 @@ class NamespaceChangeCall : public RulesChangeCall {
     }
     return space;
   }
-  // Ends the call if the record has a limit that older servers could not read.
-  [[nodiscard]] bool check_level_of(const keyspace::NamespaceRecord& record) {
-    if (record.limit(Limit::kSchedules) == 0 || context().replica().feature_level() >= kSchedulesFeatureLevel)
-      return true;
-    fail_with(native_error(GrpcCode::kFailedPrecondition, reason::kNotYet,
-                           "the limit of schedules needs feature level 8: upgrade all servers and, if the level is "
-                           "held, run `conclave setting feature-level raise`"));
-    return false;
-  }
   void succeed() override { answer(describe_namespace(context(), existing()).SerializeAsString()); }
 
  private:
@@ -112,11 +102,6 @@ class NamespaceChangeCall : public RulesChangeCall {
   }
   void refused(ErrorId error) final {
     fail_with(error == ErrorId::kTimeout ? native_error(coordination::kUnknownOutcome) : native_error(error));
-  }
-  void fail_for_feature_level() final {
-    fail_with(native_error(GrpcCode::kFailedPrecondition, reason::kNotYet,
-                           "namespaces need feature level 7: upgrade all servers and, if the level is held, run "
-                           "`conclave setting feature-level raise`"));
   }
 
   Request request_;
@@ -137,7 +122,6 @@ class CreateNamespaceCall final : public NamespaceChangeCall<v1::CreateNamespace
     for (const std::string_view why : {fault_of_prefix(record.prefix), fault_of_limits(record)}) {
       if (!why.empty()) return fail_as_invalid(why);
     }
-    if (!check_level_of(record)) return;
     const keyspace::Namespaces& namespaces = context().keyspace().namespaces();
     if (existing() != nullptr) {
       fail_with(native_error(GrpcCode::kAlreadyExists, reason::kNamespaceExists,
@@ -176,7 +160,7 @@ class UpdateNamespaceCall final : public NamespaceChangeCall<v1::UpdateNamespace
       record.is_closed = request().closed();
     }
     if (const std::string_view why = fault_of_limits(record); !why.empty()) return fail_as_invalid(why);
-    if (check_level_of(record)) change.update_namespace(*space, record);
+    change.update_namespace(*space, record);
   }
   [[nodiscard]] bool has_moved_by_old_marker(const std::string& name) {
     const keyspace::Version* const marker =

@@ -138,17 +138,6 @@ TEST_F(OwnershipTest, AServerThatDoesNotKnowALeaseCannotGiveItAway) {
   EXPECT_EQ(put_through_lagging_server(), testing::kDenied);
 }
 
-class OwnershipAtLevel7Test : public OwnershipTest {
- protected:
-  OwnershipAtLevel7Test() : OwnershipTest({.servers = 3, .replica = {.feature_level_max = 7}}) {}
-};
-
-TEST_F(OwnershipAtLevel7Test, EntriesAreAppliedAsOlderServersApplyThem) {
-  EXPECT_EQ(put_through_lagging_server(), "OK");
-  call_expecting_ok("ann", kLeaseGrant, "ID: 8 TTL: 60");
-  EXPECT_EQ(outcome("bob", kLeaseRevoke, "ID: 8"), testing::kDenied) << "a server that knows the lease refuses";
-}
-
 TEST_F(OwnershipTest, AUserOfDefaultIsToldWhenAnotherHasDeclaredAllQueuesAndPools) {
   const auto declare = [this](size_t number) {
     call_expecting_ok("root", "/conclave.v1.Queues/Create", fmt::format("name: 'q{}'", number));

@@ -269,7 +269,8 @@ TEST_F(TaskOutputsTest, AMoveCarriesThem) {
     facts.mutable_facts()->MergeFrom(page.facts());
     request.set_cursor(page.cursor());
   } while (!request.cursor().empty());
-  call_expecting_ok("root", "/conclave.v1.Moves/Clear", "fence { key: 'marker' } prefix: 'a/'");
+  EXPECT_EQ(ask("PurgeSome", "name: 'a/q' forget_done: true"), "OK");
+  cluster_.advance(1s);
   EXPECT_EQ(records(), "");
 
   call_expecting_ok("root", kPut, put_of("a/q/failed"));
@@ -279,28 +280,6 @@ TEST_F(TaskOutputsTest, AMoveCarriesThem) {
   EXPECT_EQ(described("failed").headers_size(), 1);
   cluster_.advance(61s);
   EXPECT_EQ(records(), "headers/trace/");
-}
-
-class TaskOutputsBelowTheirLevel : public TaskOutputsTest {
- protected:
-  TaskOutputsBelowTheirLevel()
-      : TaskOutputsTest({.servers = 3, .replica = {.feature_level_max = kJobsFeatureLevel - 1}}) {}
-};
-
-TEST_F(TaskOutputsBelowTheirLevel, OnlyWhatWasAskedForIsRefused) {
-  const auto create = send("ann", path_of("Create"), "name: 'a/q' settings { keep_result_ms: 1000 }");
-  cluster_.advance(1s);
-  EXPECT_TRUE(create->outcome().contains("NOT_YET"));
-  EXPECT_EQ(ask("Declare", "name: 'a/q' settings { keep_result_ms: 60000 }"), "OK");
-  EXPECT_EQ(enqueue("t", kHeader), "NOT_YET");
-  EXPECT_EQ(operate("EnqueueMany", fmt::format("enqueue_many {{ queue: 'a/q' tasks {{ task: 't' {} }} }}", kHeader)),
-            "OK");
-  fail_next("stack_trace: 'here' retry_after_ms: 0");
-  EXPECT_EQ(records(), "");
-  EXPECT_FALSE(described("t").stack_trace_dropped());
-  finish("42");
-  EXPECT_EQ(records(), "");
-  EXPECT_TRUE(outcome_of("t").contains("NOT_YET"));
 }
 
 }  // namespace

@@ -30,7 +30,6 @@ class HostedInspection final : public SlicedCall, public TimerTarget, public coo
   // ---- coordination::InspectionHost ----
   Instant now() override { return context().now(); }
   const keyspace::Keyspace& keyspace() override { return context().keyspace(); }
-  uint64_t feature_level() override { return context().replica().feature_level(); }
   keyspace::ClusterHistory cluster() override {
     const ServiceOptions& options = context().options();
     return {.id = options.cluster.value(), .generation = options.generation ? options.generation() : 0};

@@ -292,30 +292,6 @@ TEST_F(QueuesTest, HowQueuesStandIsMeasured) {
   }
 }
 
-// Up to this level, each delay is a lease.
-class QueuesAtLevel5Test : public QueuesTest {
- protected:
-  QueuesAtLevel5Test() : QueuesTest(options()) {}
-  static Cluster::Options options() {
-    Cluster::Options out;
-    out.replica.feature_level_max = 5;
-    return out;
-  }
-};
-
-TEST_F(QueuesAtLevel5Test, TheLeaseOfADelayDoesNotExistForEtcdClients) {
-  cluster_.put("emails/a", "");
-  ASSERT_EQ(failed(take(calls_)->answer<v1::TasksTaken>().tasks(0))->outcome(), "OK");
-  // All three requests have the lease's id in field 1.
-  etcdserverpb::LeaseRevokeRequest request;
-  request.set_id(cluster_.keyspace().system_record(coordination::delay_record_key("emails", "a"))->lease.value());
-  const auto call = [&](const std::string& method) { return cluster_.call("/etcdserverpb.Lease/" + method, request); };
-  EXPECT_EQ(call("LeaseKeepAlive")->answer<etcdserverpb::LeaseKeepAliveResponse>().ttl(), 0);
-  EXPECT_EQ(call("LeaseTimeToLive")->answer<etcdserverpb::LeaseTimeToLiveResponse>().ttl(), -1);
-  EXPECT_EQ(call("LeaseRevoke")->outcome(), "5 etcdserver: requested lease not found");
-  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).later(), 1);
-}
-
 TEST_F(QueuesTest, AQueueIsCreatedAndItsSettingsAreChanged) {
   v1::CreateQueue create;
   create.set_name("emails");

@@ -106,7 +106,8 @@ void SessionsHost::on_state_loaded() {
 void SessionsHost::update_leader_term() {
   detect_outage(context_.now());
   const Term term = context_.role().status().term;
-  const bool leads = context_.role().is_leader() && context_.replica().applied_term() == term;
+  const bool leads =
+      context_.role().is_leader() && context_.replica().applied_term() == term && !context_.replica().is_below_floor();
   const Term leading = leads ? term : Term();
   if (leading == leader_term_) return;
   leader_term_ = leading;
@@ -205,10 +206,6 @@ void SessionsHost::keep_alive(coordination::BackendRequestId request_id, std::ve
   context_.requests().keep_alive(track_request(request_id, PendingRequest::Kind::kKeepAlive), std::move(leases));
 }
 
-void SessionsHost::lease_ttl(coordination::BackendRequestId request_id, LeaseId lease) {
-  context_.requests().lease_time_to_live(track_request(request_id, PendingRequest::Kind::kLeaseTtl), lease);
-}
-
 bool SessionsHost::is_quota_full(ByteView queue) const {
   // The alarm comes only with the first refused write, so a quota that was lowered shows only in the usage.
   const uint64_t quota = context_.alarms().quota_bytes();
@@ -250,22 +247,15 @@ void SessionsHost::on_ready(node::RequestId request_id) {
 }
 
 void SessionsHost::on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
-  const PendingRequest::Kind kind = pending_.at(request_id).kind;
   const coordination::BackendRequestId asked = complete_request(request_id);
-  call_into_sessions([this, kind, asked, ttl_ms](Instant now) {
-    if (kind == PendingRequest::Kind::kLeaseTtl) {
-      coordinator_.on_lease_ttl(now, asked, ttl_ms.front());
-    } else {
-      coordinator_.on_keep_alive_done(asked, ttl_ms);
-    }
-  });
+  call_into_sessions([this, asked, ttl_ms](Instant) { coordinator_.on_keep_alive_done(asked, ttl_ms); });
 }
 
 void SessionsHost::on_refused(node::RequestId request_id, ErrorId error) {
   const PendingRequest::Kind kind = pending_.at(request_id).kind;
   const coordination::BackendRequestId asked = complete_request(request_id);
   call_into_sessions([this, kind, asked, error](Instant now) {
-    if (kind == PendingRequest::Kind::kRead || kind == PendingRequest::Kind::kLeaseTtl) {
+    if (kind == PendingRequest::Kind::kRead) {
       coordinator_.on_read_refused(now, asked, error);
     } else if (kind == PendingRequest::Kind::kKeepAlive) {
       coordinator_.on_keep_alive_refused(asked);

@@ -68,13 +68,11 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   // ---- coordination::SessionsBackend ----
   [[nodiscard]] const keyspace::View& view() const override;
   [[nodiscard]] bool is_readable() const override { return !context_.keyspace().is_busy(); }
-  [[nodiscard]] uint64_t feature_level() const override { return context_.replica().feature_level(); }
   void write(coordination::BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) override;
   void write_for_users(coordination::BackendRequestId request_id, const keyspace::CommandHeader& header,
                        ByteView body) override;
   void read(coordination::BackendRequestId request_id) override;
   void keep_alive(coordination::BackendRequestId request_id, std::vector<LeaseId> leases) override;
-  void lease_ttl(coordination::BackendRequestId request_id, LeaseId lease) override;
   [[nodiscard]] bool is_stopping() const override { return context_.replica().is_shutting_down(); }
   [[nodiscard]] bool is_quota_full(ByteView queue) const override;
   [[nodiscard]] bool has_room_below(ByteView name, size_t bytes) const override;
@@ -107,7 +105,7 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
  private:
   struct PendingRequest {
     coordination::BackendRequestId request_id = 0;
-    enum class Kind : uint8_t { kWrite, kRead, kKeepAlive, kLeaseTtl } kind = Kind::kWrite;
+    enum class Kind : uint8_t { kWrite, kRead, kKeepAlive } kind = Kind::kWrite;
   };
 
   template <class Step>

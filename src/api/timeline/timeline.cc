@@ -141,7 +141,6 @@ Timeline::Impl::Impl(Context& context, TimelineOptions options)
       stored_index_(store_->last().index),
       current_ms_(store_->last().ms),
       recorder_({.pending_bytes_max = options_.pending_bytes_max,
-                 .feature_level = [&context] { return context.replica().feature_level(); },
                  .name_of_user = std::bind_front(&Impl::name_of_user, this),
                  .name_of_server = std::bind_front(&Impl::name_of_server, this)},
                 stored_index_),

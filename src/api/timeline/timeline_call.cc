@@ -342,8 +342,7 @@ class TimelineQueryCall final : public UnaryCall, public TimerTarget {
     const bool wants_schedules = (query_.kinds & set_of(Kind::kSchedule)) != 0;
     page.set_schedules_since_ms(wants_schedules ? context().wall_milliseconds() : 0);
     const keyspace::Record* const level = context().keyspace().system_record(node::kFeatureLevelRecordKey);
-    if (!wants_schedules || level == nullptr || context().replica().feature_level() < kRunsFeatureLevel)
-      return answer(page.SerializeAsString());
+    if (!wants_schedules || level == nullptr) return answer(page.SerializeAsString());
     own_request_ = timeline_.ask_own_store(
         {.name = std::string(node::kFeatureLevelRecordKey), .kinds = set_of(Kind::kSetting), .is_oldest_first = true},
         caller_namespace_,

@@ -5,12 +5,11 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
-#include "coordination/claims/claim_level.h"
 #include "coordination/common/recipe.h"
 
 namespace conclave::coordination {
 
-// Below feature level 10, a put without a lease takes a claim out of a native lock's line.
+// In data from before feature level 10, a put without a lease may have taken a claim out of a native lock's line.
 bool ClaimQueue::has_claim(const keyspace::View& view, const std::string& key, Revision create) const {
   const std::optional<keyspace::KeyValue> own = view.get(key);
   return own && own->create == create && (scope_ == Scope::kWholePrefix || own->is_in_line());
@@ -21,9 +20,8 @@ ClaimQueue::Outcome ClaimQueue::evaluate_claim(const keyspace::View& view, ByteV
                                                Revision create, ByteView& owner) const {
   if (!has_claim(view, key, create)) return Outcome::kLost;
   const std::optional<keyspace::KeyValue> oldest =
-      scope_ == Scope::kWholePrefix
-          ? view.oldest(keyspace::KeyRange::of(prefix, claim_prefix_end(prefix)))
-          : key_that_hides_claims(view, name_of(key)).or_else([&] { return oldest_direct_claim(view, prefix); });
+      scope_ == Scope::kWholePrefix ? view.oldest(keyspace::KeyRange::of(prefix, claim_prefix_end(prefix)))
+                                    : oldest_direct_claim(view, prefix);
   ASSERT(oldest);  // at least the waiter's own claim exists
   owner = oldest->key;
   if (oldest->key == key) return Outcome::kGranted;

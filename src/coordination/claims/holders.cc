@@ -4,9 +4,7 @@
 #include <utility>
 
 #include "base/key_strings.h"
-#include "base/moved_claim_note.h"
 #include "base/to_text.h"
-#include "coordination/claims/claim_level.h"
 #include "coordination/claims/shared_lock_queue.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/retired_sessions.h"
@@ -65,7 +63,7 @@ bool is_on_original_lease(const KeyValue& claim) {
 bool is_in_lock_delay(const View& view, const KeyValue& key) {
   if (key.version == 1 || is_on_original_lease(key) || lease_id_in_key(key.key) == 0) return false;
   // A user's key `orders/17` can look the same, but its lease has no timer.
-  return feature_level_of(view) < kTimersFeatureLevel || view.system_record(lock_delay_timer_key(key.lease)) != nullptr;
+  return view.system_record(lock_delay_timer_key(key.lease)) != nullptr;
 }
 
 bool is_group_member(const View& view, const KeyValue& key) {
@@ -84,7 +82,7 @@ v1::Leadership leadership_of(const View& view, ByteView name) {
   v1::Leadership leadership;
   leadership.set_name(std::string(name));
   const std::optional<KeyValue> owner = owner_of(view, name);
-  if (!owner || is_group_member(view, *owner) || key_that_hides_claims(view, name)) {
+  if (!owner || is_group_member(view, *owner)) {
     leadership.set_mod_revision(view.revision().value());
     return leadership;
   }
@@ -110,7 +108,7 @@ v1::LockClaim lock_claim_of(const View& view, const KeyValue& claim) {
   out.set_lease(claim.lease.value());
   const ClaimRecord record = claim_record_of(view, claim.key);
   out.set_is_moved(claim.is_moved_claim && !is_on_original_lease(claim));
-  out.set_note(out.is_moved() ? std::string(kMovedClaimNote) : record.note);
+  out.set_note(out.is_moved() ? "a put changed its lease" : record.note);
   out.set_lock_delay_ms(record.lock_delay_ms);
   if (const uint32_t at_once = holder_limit_of(view, claim); at_once > 1) out.set_at_once(at_once);
   out.set_carries_value(out.at_once() == 0 && !claim.value.empty());

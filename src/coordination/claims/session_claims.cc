@@ -5,7 +5,6 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
-#include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
 #include "coordination/claims/session_members.h"
 #include "coordination/common/recipe.h"
@@ -138,7 +137,6 @@ v1::SessionResponse SessionClaims::claim_state_response(SessionId session,
 bool SessionClaims::is_holder(const std::string& name, const Claim& claim) {
   if (claim.granted || claim.token == Revision()) return claim.granted;
   const keyspace::View& view = backend_.view();
-  if (key_that_hides_claims(view, name)) return false;
   const std::optional<keyspace::KeyValue> owner = owner_of(view, name);
   if (!owner || owner->key == claim.key) return owner.has_value();
   return holder_limit_of(view, *owner) > 1 &&
@@ -216,7 +214,6 @@ class SessionClaims::ClaimWithdrawal final : public AbandonedClaims {
     CommandBuilder command;
     if (!is_partly_lost_) {
       for (const auto& [create, claim] : before) command.if_create_revision(claim, create);
-      if (feature_level_of(view) < kClaimsFeatureLevel) require_same_feature_level(command, view);
     }
     for (const auto& [name, create] : remaining_claims_)
       command.if_create_revision(claim_key(name, lease_of(session_)), create);
@@ -230,8 +227,7 @@ class SessionClaims::ClaimWithdrawal final : public AbandonedClaims {
   // Returns the claims that block `own`. The result is empty if `own` holds the lock.
   [[nodiscard]] std::vector<SharedLockQueue::Claim> blockers_of(const keyspace::View& view, const std::string& name,
                                                                 const keyspace::KeyValue& own) {
-    const std::optional<keyspace::KeyValue> owner =
-        key_that_hides_claims(view, name).or_else([&] { return owner_of(view, name); });
+    const std::optional<keyspace::KeyValue> owner = owner_of(view, name);
     if (!owner || owner->key == own.key) return {};
     if (holder_limit_of(view, *owner) == 1) return {{.create = owner->create, .key = std::string(owner->key)}};
     const SharedLockQueue::Claim claim{.create = own.create, .key = std::string(own.key)};

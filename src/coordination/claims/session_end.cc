@@ -91,7 +91,7 @@ bool has_lock_delay(const keyspace::View& view, LeaseId lease) {
 }
 
 std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& view, LeaseId lease,
-                                                         uint64_t feature_level, LockFronts* fronts) {
+                                                         LockFronts* fronts) {
   LockFronts own_fronts;
   if (fronts == nullptr) fronts = &own_fronts;
   CommandBuilder command;
@@ -121,7 +121,7 @@ std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& v
     const LeaseId linger = derive_internal_lease_id(lease, view.index(), delay_ms);
     command.if_no_lease(linger);
     command.grant(linger, delay_ms);
-    if (feature_level >= kTimersFeatureLevel && owned.size() <= keyspace::kInternalRecordOperationsMax) {
+    if (owned.size() <= keyspace::kInternalRecordOperationsMax) {
       command.put_record(lock_delay_timer_key(linger), encode(TimerRecord{.time = std::chrono::milliseconds(delay_ms)}),
                          linger);
     }

@@ -32,7 +32,7 @@ using LockFronts = std::map<std::string, SharedLockQueue, std::less<>>;
 [[nodiscard]] bool has_lock_delay(const keyspace::View& view, LeaseId lease);
 // Returns the command, or nullopt if an ordinary lease expiry has the same effect.
 [[nodiscard]] std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& view, LeaseId lease,
-                                                                       uint64_t feature_level = 1,
+
                                                                        LockFronts* fronts = nullptr);
 
 }  // namespace conclave::coordination

@@ -137,10 +137,7 @@ TEST_F(SharedLocksTest, ClientsOfTheRecipeAreAlone) {
   EXPECT_EQ(stream_.responses(), "1 granted orders@3; 2 granted orders@4");
 }
 
-TEST_F(SharedLocksTest, NotBeforeAllServersKnowThem) {
-  backend_.level = 1;
-  EXPECT_EQ(round_trip(acquire_of(1, 2)), "1#1 error NOT_YET");
-  EXPECT_EQ(round_trip(acquire_of(1, 1, false, 2)), "1#2 claimed orders@2+");
+TEST_F(SharedLocksTest, AtMostAThousandHoldOne) {
   EXPECT_EQ(round_trip(acquire_of(2, 1001)), "2#1 error INVALID_REQUEST");
 }
 

@@ -25,7 +25,7 @@ class CommandBuilder {
   CommandBuilder& if_value(ByteView key, ByteView value);
   // Requires that no key in [prefix, prefix_end) was created after this revision.
   CommandBuilder& if_none_created_after(ByteView prefix, ByteView prefix_end, Revision revision);
-  // These two are about the leased keys directly below the prefix, and need feature level 10 (claims/claim_level.h).
+  // These two are about the leased keys directly below the prefix.
   CommandBuilder& if_no_claim_created_after(ByteView prefix, Revision revision);
   CommandBuilder& if_no_group(ByteView prefix);
   // Requires that the record was last written at this log index. Index zero requires that the record does not exist.
@@ -37,17 +37,17 @@ class CommandBuilder {
   CommandBuilder& put(ByteView key, ByteView value, LeaseId lease);
   // Attaches the key to another lease without changing its value or create revision.
   CommandBuilder& move(ByteView key, LeaseId lease);
-  // If `lease` is set, the key is deleted only if it is attached to that lease. This needs feature level 5.
+  // If `lease` is set, the key is deleted only if it is attached to that lease.
   CommandBuilder& erase(ByteView key, LeaseId lease = {});
   CommandBuilder& put_record(ByteView key, ByteView value, LeaseId lease);
-  // Appends the revision of this command to the value, as a varint. This needs feature level 6.
+  // Appends the revision of this command to the value, as a varint.
   CommandBuilder& put_record_with_revision(ByteView key, ByteView value);
   CommandBuilder& erase_record(ByteView key);
   CommandBuilder& grant(LeaseId lease, int64_t ttl_ms);
   CommandBuilder& revoke(LeaseId lease);
-  // It must be the only operation. This needs feature level 7.
+  // It must be the only operation.
   CommandBuilder& raise_revision(Revision revision);
-  // The operations that follow get a later revision. This needs feature level 8.
+  // The operations that follow get a later revision.
   CommandBuilder& next_revision();
 
   [[nodiscard]] std::string build() const;

@@ -32,7 +32,6 @@ class SessionsBackend {
   [[nodiscard]] virtual const keyspace::View& view() const = 0;
   [[nodiscard]] virtual bool is_readable() const = 0;
   // Returns the feature level that all servers of the cluster support (node/common/features.h).
-  [[nodiscard]] virtual uint64_t feature_level() const = 0;
   [[nodiscard]] virtual bool is_stopping() const { return false; }
   // Proposes a command that gives back or drains, and so meets no limit of a namespace.
   virtual void write(BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) = 0;
@@ -45,8 +44,6 @@ class SessionsBackend {
   virtual void read(BackendRequestId request_id) = 0;
   // Renews the leases. The result contains the TTL of each.
   virtual void keep_alive(BackendRequestId request_id, std::vector<LeaseId> leases) = 0;
-  // Asks the leader how long the lease has left. The result goes to Coordinator::on_lease_ttl() or on_read_refused().
-  virtual void lease_ttl(BackendRequestId request_id, LeaseId lease) = 0;
   // Returns whether the cluster's quota, or that of the queue's namespace, makes it refuse writes.
   [[nodiscard]] virtual bool is_quota_full(ByteView /*queue*/) const { return false; }
   // Returns whether this much more data below the name would fit into the quotas.

@@ -2,7 +2,6 @@
 
 #include <string>
 
-#include "coordination/claims/claim_level.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/common/recipe.h"
 #include "coordination/election/elections.h"
@@ -128,7 +127,7 @@ std::optional<Refusal> pin_successor(CommandBuilder& command, const keyspace::Vi
   if (!candidate || !state.lease(to) || state.get(key))
     return Refusal{GrpcCode::kNotFound, reason::kNoCandidate, "that session is not a candidate in the election"};
   candidate->campaign_index = {};
-  require_no_new_claim(command, state, name);
+  command.if_no_claim_created_after(claim_prefix(name), state.revision());
   add_elect_candidate(command, state, name, *candidate);
   return std::nullopt;
 }

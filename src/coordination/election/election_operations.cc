@@ -1,7 +1,6 @@
 #include "coordination/election/election_operations.h"
 
 #include "base/mark.h"
-#include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
@@ -43,7 +42,7 @@ Plan CampaignOperation::plan(const OperationContext& context) {
   command.if_create_revision(claim_key(name, lease), Revision())
       .if_record_written_at(record, LogIndex())
       .put_record(record, encode(CandidateRecord{.priority = campaign.priority(), .value = campaign.value()}), lease);
-  if (backend_.feature_level() >= kClaimsFeatureLevel) command.if_no_group(claim_prefix(name));
+  command.if_no_group(claim_prefix(name));
   return command;
 }
 
@@ -135,7 +134,7 @@ Plan ResignOrTransferOperation::plan(const OperationContext& context) {
       next = elections_.best_candidate(view, name, context.session);
     }
     if (next) {
-      require_no_new_claim(command, view, name);
+      command.if_no_claim_created_after(claim_prefix(name), view.revision());
       add_elect_candidate(command, view, name, *next);
       return command;
     }

@@ -41,11 +41,6 @@ void ElectionPrimitive::on_applied(Instant /*now*/, const keyspace::Applied& app
     observers_.on_changes(changes);
   }
   for (const keyspace::RecordChange& change : applied.effects.records) {
-    if (change.key == keyspace::kFeatureLevelRecordKey) {
-      // Claims that were hidden may now lead (claims/claim_level.h).
-      elections_.on_all_changed();
-      observers_.on_all_changed();
-    }
     if (!change.key.starts_with(kCandidateRecordPrefix)) continue;
     elections_.on_record(backend_.view(), change.key);
     std::string name;

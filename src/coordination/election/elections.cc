@@ -1,7 +1,6 @@
 #include "coordination/election/elections.h"
 
 #include "base/mark.h"
-#include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/command_builder.h"
@@ -20,7 +19,7 @@ void add_revert_to_candidate(CommandBuilder& command, const keyspace::View& view
                              const keyspace::KeyValue& queued, const ClaimRecord& was) {
   const ByteView name = name_of(queued.key);
   command.if_create_revision(owner.key, owner.create).if_create_revision(queued.key, queued.create);
-  require_no_new_claim(command, view, name);
+  command.if_no_claim_created_after(claim_prefix(name), view.revision());
   command.erase(queued.key)
       .erase_record(claim_record_key(queued.key))
       .put_record(
@@ -222,8 +221,7 @@ std::optional<std::string> Elections::build_next_command(const keyspace::View& v
   if (line.owner && is_group_member(view, *line.owner)) return std::nullopt;
   CommandBuilder command;
   if (!line.owner) {
-    // A hidden claim only waits, and its guard would read every key below the name.
-    if (!key_that_hides_claims(view, name)) require_no_new_claim(command, view, name);
+    command.if_no_claim_created_after(claim_prefix(name), view.revision());
     add_elect_candidate(command, view, name, *candidate);
   } else if (line.has_etcd_claim && !line.queued_native_claim) {
     REACHED(candidate_bound_behind_others);

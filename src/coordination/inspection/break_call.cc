@@ -10,7 +10,6 @@
 #include "base/key_layout.h"
 #include "base/release_notice.h"
 #include "base/to_text.h"
-#include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/recipe.h"
 #include "coordination/inspection/team_sessions.h"
@@ -71,11 +70,6 @@ bool BreakCall::run_step(uint32_t& /*units*/) {
 }
 
 void BreakCall::find_claim() {
-  if (host().feature_level() < kClaimsFeatureLevel) {
-    return fail(native_error(keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
-                             "a break without an overlap needs feature level 10: upgrade all servers and, if the level "
-                             "is held, run `conclave setting feature-level raise`"));
-  }
   const std::optional<keyspace::KeyValue> key = holder_of(view(), request_.name(), request_.token());
   const std::optional<keyspace::LeaseInfo> lease = key ? view().lease(key->lease) : std::nullopt;
   // The holder of a moved claim may rely on its old lease, so an expiry would not prove that it has stopped.

@@ -31,7 +31,6 @@ class InspectionHost {
   virtual ~InspectionHost() = default;
   [[nodiscard]] virtual Instant now() = 0;
   [[nodiscard]] virtual const keyspace::Keyspace& keyspace() = 0;
-  [[nodiscard]] virtual uint64_t feature_level() = 0;
   [[nodiscard]] virtual keyspace::ClusterHistory cluster() = 0;
   [[nodiscard]] virtual const Pools& pools() = 0;
   [[nodiscard]] virtual const Queues& queues() = 0;

@@ -5,7 +5,6 @@
 #include <fmt/format.h>
 
 #include "base/to_text.h"
-#include "coordination/claims/claim_level.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/retired_sessions.h"
 
@@ -35,9 +34,7 @@ bool has_lost_lease(const KeyValue& key) {
 // The oldest claim may only seem to hold the lock. Its note then says why.
 v1::LockClaim describe_owner(const View& view, ByteView name, const KeyValue& key) {
   v1::LockClaim owner = lock_claim_of(view, key);
-  if (key_that_hides_claims(view, name)) {
-    owner.set_note("not granted until feature level 10, because 4,096 older keys lie below the name");
-  } else if (!owner.is_session() && is_on_original_lease(key)) {
+  if (!owner.is_session() && is_on_original_lease(key)) {
     const std::string prefix = claim_prefix(name);
     const KeyValue oldest = view.oldest_keys(KeyRange::of(prefix, claim_prefix_end(prefix)), 1).front();
     if (oldest.create < key.create)

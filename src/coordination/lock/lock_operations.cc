@@ -2,10 +2,8 @@
 
 #include <algorithm>
 
-#include "base/feature_levels.h"
 #include "base/key_strings.h"
 #include "base/mark.h"
-#include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
@@ -99,7 +97,6 @@ std::optional<Duration> AcquireOperation::wait_timeout(const v1::SessionRequest&
 // Returns nullopt while the shared lock's queue is still loading.
 std::optional<bool> AcquireOperation::is_free(const std::string& name, uint32_t at_once) {
   const keyspace::View& view = backend_.view();
-  if (key_that_hides_claims(view, name)) return false;
   const std::optional<keyspace::KeyValue> oldest = owner_of(view, name);
   if (!oldest) return true;
   if (at_once <= 1 || holder_limit_of(view, *oldest) == 1) return false;
@@ -117,11 +114,6 @@ Plan AcquireOperation::plan(const OperationContext& context) {
   const v1::Acquire& acquire = context.request.acquire();
   const keyspace::View& view = backend_.view();
   const LeaseId lease = lease_of(context.session);
-  if (acquire.at_once() > 1 && backend_.feature_level() < kSharedLocksFeatureLevel) {
-    return Refusal{kFailedPrecondition, reason::kNotYet,
-                   "shared locks need feature level 2: upgrade all servers and, if the level is held, run `conclave "
-                   "setting feature-level raise`"};
-  }
   if (context.names.size() > 1 && !acquire.while_holding()) {
     const bool holds_others = context.has_other_claims_in_flight || claims_.count_of(context.session) > 0;
     if (holds_others) {
@@ -147,8 +139,8 @@ Plan AcquireOperation::plan(const OperationContext& context) {
   for (const std::string& name : context.names) command.if_create_revision(claim_key(name, lease), Revision());
   for (const std::string& name : context.names) {
     if (acquire.try_()) {
-      require_no_new_claim(command, view, name);
-    } else if (backend_.feature_level() >= kClaimsFeatureLevel) {
+      command.if_no_claim_created_after(claim_prefix(name), view.revision());
+    } else {
       command.if_no_group(JoinedKey(name, "/"));
     }
   }

@@ -28,8 +28,6 @@ void LockPrimitive::on_applied(Instant /*now*/, const keyspace::Applied& applied
   for (const keyspace::RecordChange& change : applied.effects.records) {
     if (change.key.starts_with(kReleaseRequestRecordPrefix) && !change.deleted)
       claims_.on_release_request_record(change.key);
-    // Claims that were hidden may now be granted (claims/claim_level.h).
-    if (change.key == keyspace::kFeatureLevelRecordKey) claims_.on_too_many_events();
     if (change.deleted && change.key.starts_with(kClaimRecordPrefix)) claims_.on_claim_record_erased(change.key);
   }
 }

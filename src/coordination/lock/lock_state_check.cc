@@ -4,7 +4,6 @@
 // recipe on the session's lease.
 #include <algorithm>
 
-#include "coordination/claims/claim_level.h"
 #include "coordination/claims/holders.h"
 #include "coordination/claims/session_claims.h"
 #include "coordination/common/state_check.h"
@@ -39,7 +38,7 @@ std::vector<ClaimInLine> line_in_keyspace(const StateCheck& check, const std::st
   return line;
 }
 
-void check_claim_against_line(StateCheck& check, const std::string& name, const SessionClaims::Claim& claim,
+void check_claim_against_line(StateCheck& check, const SessionClaims::Claim& claim,
                               const std::vector<ClaimInLine>& line) {
   const SharedLockQueue::Claim wanted{.create = claim.token, .key = claim.key};
   const auto found = std::ranges::lower_bound(line, wanted, {}, &ClaimInLine::claim);
@@ -47,9 +46,8 @@ void check_claim_against_line(StateCheck& check, const std::string& name, const 
   if (claim.granted) {
     // A grant is final, even if a put then gives an older key a lease or lowers a holder limit.
     check.expect(found->holds || found->is_at_or_behind_overwritten, "{} is granted out of turn", claim.key);
-  } else if (found->holds) {
-    check.expect(key_that_hides_claims(check.view(), name).has_value(), "{} holds the lock, but still waits",
-                 claim.key);
+  } else {
+    check.expect(!found->holds, "{} holds the lock, but still waits", claim.key);
   }
 }
 
@@ -86,7 +84,7 @@ void SessionClaims::check_state(StateCheck& check) const {
                    "{} differs from its waiter", claim.key);
       const auto [line, is_new] = lines.try_emplace(name);
       if (is_new) line->second = line_in_keyspace(check, name);
-      check_claim_against_line(check, name, claim, line->second);
+      check_claim_against_line(check, claim, line->second);
     }
   }
   check.begin("locks");

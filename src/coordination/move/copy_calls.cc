@@ -23,12 +23,8 @@ class DescribeMoveCall final : public InspectionCall {
     if (parse_request(message, request_)) read();
   }
   bool run_step(uint32_t& /*units*/) override {
-    if (host().feature_level() < kMovesFeatureLevel) {
-      fail(native_error(kMovesNotEnabled));
-    } else {
-      const keyspace::Namespace* const space = host().keyspace().namespaces().named(request_.name());
-      answer(move_status_of(site_of(host()), request_.name(), space).SerializeAsString());
-    }
+    const keyspace::Namespace* const space = host().keyspace().namespaces().named(request_.name());
+    answer(move_status_of(site_of(host()), request_.name(), space).SerializeAsString());
     return true;
   }
 
@@ -86,7 +82,6 @@ class WriteCopyCall final : public MoveCall<v1::WriteCopyPage> {
     const uint64_t written = pages_written(view(), space.name);
     if (request().page() < written) return end_with(v1::CopyPageWritten());
     if (request().page() > written) return refuse(invalid_request("an earlier page is missing"));
-    if (const auto refusal = refusal_of_level(host().feature_level(), request().facts())) return refuse(*refusal);
     const std::string counter = pages_record_key(space.name);
     const keyspace::Record* const before = view().system_record(counter);
     CommandBuilder command = command_of_move();

@@ -4,7 +4,6 @@
 #include <string>
 #include <utility>
 
-#include "base/feature_levels.h"
 #include "base/key_layout.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
@@ -124,9 +123,7 @@ std::string_view add_declaration(const keyspace::View& state, const v1::Fact& fa
 }
 
 // The progress comes along, so the destination fires no instant that the source has fired.
-std::string_view add_moved_schedule(const keyspace::View& state, uint64_t feature_level, const v1::Fact& fact,
-                                    CommandBuilder& command) {
-  if (feature_level < kSchedulesFeatureLevel) return "schedules need feature level 8";
+std::string_view add_moved_schedule(const keyspace::View& state, const v1::Fact& fact, CommandBuilder& command) {
   const v1::MovedSchedule& moved = fact.schedule();
   StoredSchedule schedule;
   if (!decode(moved.definition(), schedule.definition) || !decode(moved.progress(), schedule.progress))
@@ -135,10 +132,6 @@ std::string_view add_moved_schedule(const keyspace::View& state, uint64_t featur
   if (!is_utf8(definition.expression) || !is_utf8(definition.time_zone) || !is_utf8(definition.creator) ||
       !is_utf8(schedule.progress.last_task))
     return "a schedule's texts must be UTF-8";
-  if (feature_level < kRunsFeatureLevel &&
-      (needs_runs_level(schedule.definition) || schedule.progress.tracking != RunTracking() ||
-       schedule.progress.skipped.at(v1::SkippedRuns::NOT_STARTED) != 0))
-    return "the source's schedules need feature level 9";
   // The source may be of a release that does not check this, or own a side prefix that is somebody else's here.
   if (state.namespaces().of_name(schedule.definition.queue) != state.namespaces().of_name(fact.name()))
     return "a schedule's queue is outside the namespace: abort the move, and change or delete that schedule";
@@ -177,8 +170,7 @@ StackTrace add_moved_stack_trace(const TaskName& name, const v1::Fact& fact, Com
   return StackTrace::kKept;
 }
 
-std::string_view add_fact_of_task(const keyspace::View& state, uint64_t feature_level, const v1::Fact& fact,
-                                  CommandBuilder& command) {
+std::string_view add_fact_of_task(const keyspace::View& state, const v1::Fact& fact, CommandBuilder& command) {
   const TaskName name{.queue = fact.name(), .task = fact.task()};
   // The name of a dead-letter queue may be longer than a queue's.
   if (validate_name(name.queue) || !is_item_name(name.task) || name.task.contains('/'))
@@ -193,7 +185,7 @@ std::string_view add_fact_of_task(const keyspace::View& state, uint64_t feature_
   const std::optional<keyspace::KeyValue> task = state.get(item_key(name.queue, name.task));
   if (!task || !is_task(task)) return "a fact is about a task that does not exist";
   if (fact.has_due_in_ms()) {
-    add_task_delay(state, feature_level, name, &*task, fact.due_in_ms(), command);
+    add_task_delay(name, &*task, fact.due_in_ms(), command);
   } else if (fact.has_unique_for_ms()) {
     command.put_record(unique_mark_key(name), encode_unique_mark(fact.unique_for_ms()), {});
   } else if (Headers headers; fact.has_headers() && decode_headers(fact.headers(), headers)) {
@@ -204,9 +196,9 @@ std::string_view add_fact_of_task(const keyspace::View& state, uint64_t feature_
     TaskRecord record{
         .attempts = failures.attempts(), .error = failures.error(), .runs_among_max = failures.runs_among_max()};
     // Only a postponed task has a delay and a record without any failure. A retry of all tasks must not wake it.
-    record.is_postponed = feature_level >= kWorkersFeatureLevel && record == TaskRecord();
-    if (feature_level >= kJobsFeatureLevel) record.stack_trace = add_moved_stack_trace(name, fact, command);
-    add_task_record(feature_level, name.queue, *task, record, command);
+    record.is_postponed = record == TaskRecord();
+    record.stack_trace = add_moved_stack_trace(name, fact, command);
+    add_task_record(name.queue, *task, record, command);
   } else {
     return "a fact is of an unknown kind, or out of range";
   }
@@ -258,19 +250,12 @@ bool read_facts(InspectionHost& host, OwnedScan& scan, Facts& page) {
   return are_timers_loaded;
 }
 
-std::optional<Refusal> refusal_of_level(uint64_t feature_level, const Facts& facts) {
-  const auto is_of_job = [](const v1::Fact& fact) { return fact.has_headers() || fact.has_result(); };
-  if (feature_level < kBalanceFeatureLevel && std::ranges::any_of(facts, is_of_balance)) return kBalanceNotEnabled;
-  if (feature_level < kJobsFeatureLevel && std::ranges::any_of(facts, is_of_job)) return kJobsNotEnabled;
-  return std::nullopt;
-}
-
 std::string_view add_fact(InspectionHost& host, const v1::Fact& fact, CommandBuilder& command) {
   const keyspace::KeyspaceView view(host.keyspace());
-  if (fact.has_schedule()) return add_moved_schedule(view, host.feature_level(), fact, command);
+  if (fact.has_schedule()) return add_moved_schedule(view, fact, command);
   if (is_of_balance(fact)) return add_fact_of_balance(view, fact, command);
-  if (!fact.has_pool() && !fact.has_queue()) return add_fact_of_task(view, host.feature_level(), fact, command);
-  if (fact.has_declared() && host.feature_level() >= kDeclarationsFeatureLevel)
+  if (!fact.has_pool() && !fact.has_queue()) return add_fact_of_task(view, fact, command);
+  if (fact.has_declared())
     command.put_record(declared_record_key(fact.name()), encode(Declaration{.settings = fact.declared()}), {});
   return add_declaration(view, fact, command);
 }

@@ -23,8 +23,6 @@ inline constexpr size_t kFactsPerPageMax = OwnedScan::kEntriesPerStep;
 [[nodiscard]] std::optional<v1::Fact> lasting_fact_of(const keyspace::View& view, const OwnedScan::Entry& entry);
 // Adds the next page of the scan. Returns false while a server that has just started still reads its timers.
 [[nodiscard]] bool read_facts(InspectionHost& host, OwnedScan& scan, Facts& page);
-// Returns NOT_YET if the cluster cannot store one of the facts at this feature level.
-[[nodiscard]] std::optional<Refusal> refusal_of_level(uint64_t feature_level, const Facts& facts);
 // Adds the operations that store the fact. Returns what is wrong with it, or an empty string.
 [[nodiscard]] std::string_view add_fact(InspectionHost& host, const v1::Fact& fact, CommandBuilder& command);
 

@@ -12,10 +12,6 @@
 
 namespace conclave::coordination {
 
-inline constexpr Refusal kMovesNotEnabled{keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
-                                          "moves need feature level 8: upgrade all servers and, if the level is held, "
-                                          "run `conclave setting feature-level raise`"};
-
 [[nodiscard]] inline MoveSite site_of(InspectionHost& host) {
   return {
       .cluster = host.cluster(), .as_of = host.access_rules().state().revision, .revision = host.keyspace().revision()};
@@ -66,7 +62,6 @@ class MoveCall : public InspectionCall {
   }
   // Entries are applied between the slices, so each one checks again.
   bool run_step(uint32_t& units) final {
-    if (host().feature_level() < kMovesFeatureLevel) return refuse(kMovesNotEnabled);
     const keyspace::Namespace* const space = host().keyspace().namespaces().named(request_.expected().name());
     if (space != nullptr && is_as_expected(site_of(host()), *space, request_.expected()))
       return run_move_step(*space, units);

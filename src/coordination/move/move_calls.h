@@ -16,9 +16,7 @@ extern const InspectionFactory kWriteCopy;
 // In prefix_calls.cc.
 extern const InspectionFactory kListHolders;
 extern const InspectionFactory kExportFacts;
-extern const InspectionFactory kRaiseRevision;
 extern const InspectionFactory kImportFacts;
-extern const InspectionFactory kClearFacts;
 
 inline constexpr Refusal kNoSuchNamespace{keyspace::GrpcCode::kNotFound, reason::kNoSuchNamespace,
                                           "there is no such namespace"};

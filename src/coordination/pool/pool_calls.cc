@@ -7,7 +7,6 @@
 #include <fmt/format.h>
 #include <google/protobuf/util/message_differencer.h>
 
-#include "base/feature_levels.h"
 #include "base/to_text.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
@@ -28,9 +27,6 @@ namespace {
 using keyspace::GrpcCode;
 
 constexpr uint32_t kPageEntriesMax = 1000;
-// CreatePool polls this often for the feature level that pools need.
-constexpr int kFeatureLevelPollsMax = 40;
-constexpr Duration kFeatureLevelPollInterval = std::chrono::milliseconds(50);
 constexpr uint32_t kKeysPerStep = 128;
 constexpr uint32_t kWorkUnitsPerItem = 4;
 
@@ -71,7 +67,6 @@ Settings with_waits(Settings settings, const auto& from) {
 class CreatePoolCall final : public PoolCall<v1::CreatePool> {
  public:
   using PoolCall::PoolCall;
-  void on_timer(Instant) override { begin(); }
 
  protected:
   bool validate_request() override {
@@ -80,14 +75,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
   }
   bool needs_pool() const override { return false; }
   bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
-    if (host().feature_level() < kPoolsFeatureLevel && ++feature_level_polls_ <= kFeatureLevelPollsMax) {
-      // A new cluster reaches the feature level within moments, so wait for it.
-      host().set_timer(host().now() + kFeatureLevelPollInterval);
-    } else if (host().feature_level() < kPoolsFeatureLevel) {
-      fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotYet,
-                        "pools need feature level 3: upgrade all servers and, if the level is held, run `conclave "
-                        "setting feature-level raise`"));
-    } else if (!view().get(pool_key(pool()))) {
+    if (!view().get(pool_key(pool()))) {
       const std::optional<v1::Error> refusal = refusal_of_new_pool(view(), pool());
       refusal ? fail(*refusal) : write_command(encode_create_pool(pool(), request().settings()));
     } else if (has_named_settings(settings)) {
@@ -111,8 +99,6 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
     wanted.MergeFrom(request().settings());
     return !present.ends() && google::protobuf::util::MessageDifferencer::Equals(present, wanted);
   }
-
-  int feature_level_polls_ = 0;
 };
 
 class DeclarePoolCall final : public PoolCall<v1::DeclarePool> {
@@ -130,12 +116,7 @@ class DeclarePoolCall final : public PoolCall<v1::DeclarePool> {
     if (settings.rejoin_ms() != 0) present.set_rejoin_ms(settings.rejoin_ms());
     v1::UpdatePool news = with_waits(v1::UpdatePool(), request());
     CommandBuilder command;
-    if (host().feature_level() < kDeclarationsFeatureLevel) {
-      fail(native_error(kDeclarationsNotEnabled));
-      return true;
-    }
-    plan_ = plan_declaration(view(), host().feature_level(), pool(), request().declarer(), exists ? &present : nullptr,
-                             news, command);
+    plan_ = plan_declaration(view(), pool(), request().declarer(), exists ? &present : nullptr, news, command);
     if (settings.ends()) {
       fail(native_error(GrpcCode::kFailedPrecondition, reason::kPoolDiffers,
                         fmt::format("the pool {} is being deleted", pool())));
@@ -203,9 +184,7 @@ class RetryItemsCall final : public PoolCall<v1::RetryItems> {
       return false;  // the pool is still loading, so try again in the next turn
     }
     const std::string& item = request().item();
-    if (host().feature_level() < kTimersFeatureLevel) {
-      fail(native_error(kQueueControlsNotEnabled));
-    } else if (!item.empty() && !may_be_held_back(item)) {
+    if (!item.empty() && !may_be_held_back(item)) {
       fail(native_error(GrpcCode::kFailedPrecondition, reason::kNotHeldBack,
                         fmt::format("{} has no item {} that is held back", pool(), item)));
     } else {
@@ -377,7 +356,7 @@ class MoveItemCall final : public PoolCall<v1::MoveItem> {
     const std::string& item = request().item();
     const std::optional<OwnedItem> owner = owner_of_item(view(), pool(), item);
     const Planner::Worker* const to = planner()->find_worker(request().to());
-    const bool is_release = may_be_held_back(item) && host().feature_level() >= kTimersFeatureLevel;
+    const bool is_release = may_be_held_back(item);
     move_response_.set_from(owner ? owner->worker : "");
     if (to == nullptr) {
       fail(native_error(GrpcCode::kNotFound, reason::kNoWorker,
@@ -427,8 +406,7 @@ class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
   bool run_pool_step(uint32_t&, const v1::PoolSettings&) override {
     const std::string& worker = request().worker();
     const bool has_kept_items = planner() != nullptr && planner()->keeps_items_for(worker);
-    if (const auto command =
-            encode_drain(view(), host().feature_level(), pool(), worker, request().undo(), has_kept_items)) {
+    if (const auto command = encode_drain(view(), pool(), worker, request().undo(), has_kept_items)) {
       write_command(*command);
     } else {
       fail(native_error(GrpcCode::kNotFound, reason::kNoWorker, fmt::format("nobody serves {} as {}", pool(), worker)));

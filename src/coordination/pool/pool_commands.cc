@@ -71,8 +71,8 @@ std::string encode_move(const keyspace::View& view, ByteView pool, const OwnedIt
       .build();
 }
 
-std::optional<std::string> encode_drain(const keyspace::View& view, uint64_t feature_level, ByteView pool,
-                                        ByteView worker, bool undo, bool has_kept_items) {
+std::optional<std::string> encode_drain(const keyspace::View& view, ByteView pool, ByteView worker, bool undo,
+                                        bool has_kept_items) {
   const std::string key = worker_record_key(pool, worker);
   const keyspace::Record* const found = view.system_record(key);
   CommandBuilder command;
@@ -80,12 +80,12 @@ std::optional<std::string> encode_drain(const keyspace::View& view, uint64_t fea
   if (WorkerRecord record; found != nullptr && decode(found->value, record)) {
     record.is_drained = !undo;
     command.put_record(key, encode(record), found->lease);
-  } else if (!is_drain_remembered(view, {pool, worker}) && (!has_kept_items || feature_level < kBalanceFeatureLevel)) {
+  } else if (!is_drain_remembered(view, {pool, worker}) && !has_kept_items) {
     return std::nullopt;
   }
   // A pool that is being deleted erases its records, and must not gain one behind that.
   const std::optional<keyspace::KeyValue> settings = view.get(pool_key(pool));
-  const bool may_remember = feature_level >= kBalanceFeatureLevel && settings && !pool_settings(view, pool)->ends();
+  const bool may_remember = settings && !pool_settings(view, pool)->ends();
   if (may_remember) command.if_mod_revision(pool_key(pool), settings->mod);
   add_drain_mark(view, {pool, worker}, !undo && may_remember, command);
   return command.build();

@@ -39,7 +39,7 @@ struct OwnedItem {
 [[nodiscard]] std::string encode_item_release(const keyspace::View& view, ByteView pool, ByteView item, ByteView to);
 
 // Returns nullopt if no worker of that name serves the pool, no drain of one is remembered, and no items wait for one.
-[[nodiscard]] std::optional<std::string> encode_drain(const keyspace::View& view, uint64_t feature_level, ByteView pool,
-                                                      ByteView worker, bool undo, bool has_kept_items = false);
+[[nodiscard]] std::optional<std::string> encode_drain(const keyspace::View& view, ByteView pool, ByteView worker,
+                                                      bool undo, bool has_kept_items = false);
 
 }  // namespace conclave::coordination

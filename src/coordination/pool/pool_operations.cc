@@ -78,7 +78,6 @@ Plan ServeOperation::plan(const OperationContext& context) {
   const std::optional<v1::PoolSettings> settings = pool_settings(view, serve.pool());
   const std::string other = other_worker_name_of(view, lease, serve);
   Refusal refusal;
-  // No check of the feature level is needed, because a pool can exist only if all servers support pools.
   if (!settings || settings->ends()) {
     refusal = {kNotFound, reason::kNoPool, "there is no such pool, or it is being deleted"};
   } else if (!other.empty()) {
@@ -205,11 +204,10 @@ Plan GiveBackOperation::plan(const OperationContext& context) {
   command.if_create_revision(key, Revision(back.token()))
       .if_attached_to_lease(key, lease_of(context.session))
       .erase(key);
-  if (!back.error().empty() && backend_.feature_level() >= kJobsFeatureLevel &&
-      backend_.view().get(pool_key(back.pool()))) {
+  if (!back.error().empty() && backend_.view().get(pool_key(back.pool()))) {
     add_item_error(backend_.view(), back.pool(), back.item(), back.error(), command);
   }
-  if (back.keep_ms() == 0 || backend_.feature_level() < kTimersFeatureLevel) return command;
+  if (back.keep_ms() == 0) return command;
   const std::optional<keyspace::KeyValue> owned = backend_.view().get(key);
   const bool is_known = owned && owned->create.value() == back.token();
   if (!is_known && !context.is_state_current) return NeedsReadRound{};

@@ -49,7 +49,7 @@ std::optional<Proposal> PoolPrimitive::next_proposal(Instant now) {
   constexpr size_t kPlansPerTurnMax = 8;
   if (review_.is_running() || plans_in_turn_ == kPlansPerTurnMax) return std::nullopt;
   const bool had_decisions = pools_.has_decisions();
-  std::optional<Pools::Decision> decision = pools_.next_proposal(now, backend_.view(), backend_.feature_level());
+  std::optional<Pools::Decision> decision = pools_.next_proposal(now, backend_.view());
   if (had_decisions && !decision) ++plans_in_turn_;
   if (!decision) return std::nullopt;
   return Proposal{

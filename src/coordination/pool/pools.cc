@@ -426,7 +426,7 @@ void Pools::end_waits_as_follower(Instant now) {
     set_deadline(name, *found->second, found->second->planner.end_waits(now));
 }
 
-std::optional<Pools::Decision> Pools::next_proposal(Instant now, const keyspace::View& view, uint64_t feature_level) {
+std::optional<Pools::Decision> Pools::next_proposal(Instant now, const keyspace::View& view) {
   // Plan only when the index has caught up with all changes.
   if (leader_term_ == Term() || !is_current()) return std::nullopt;
   tick(now);
@@ -437,7 +437,7 @@ std::optional<Pools::Decision> Pools::next_proposal(Instant now, const keyspace:
     // A skipped pool is queued again when it has been loaded or its command completes.
     if (found == pools_.end() || !found->second->is_loaded || found->second->has_command_in_flight) continue;
     Pool& pool = *found->second;
-    std::optional<std::string> command = build_next_command(now, view, feature_level, name, pool);
+    std::optional<std::string> command = build_next_command(now, view, name, pool);
     set_deadline(name, pool, pool.planner.next_deadline());
     if (!command) continue;
     pool.has_command_in_flight = true;
@@ -446,8 +446,8 @@ std::optional<Pools::Decision> Pools::next_proposal(Instant now, const keyspace:
   return std::nullopt;
 }
 
-std::optional<std::string> Pools::build_next_command(Instant now, const keyspace::View& view, uint64_t feature_level,
-                                                     const std::string& name, Pool& pool) {
+std::optional<std::string> Pools::build_next_command(Instant now, const keyspace::View& view, const std::string& name,
+                                                     Pool& pool) {
   const std::vector<Planner::Step> steps = pool.planner.take_steps(now, pool.steps_max);
   // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
   CommandBuilder command;
@@ -455,11 +455,9 @@ std::optional<std::string> Pools::build_next_command(Instant now, const keyspace
   const keyspace::Record* const last = view.system_record(decided);
   command.if_record_written_at(decided, last == nullptr ? LogIndex() : last->last_write_index);
   add_steps(view, name, pool, steps, command);
-  if (feature_level >= kTimersFeatureLevel && !pool.planner.settings().is_being_deleted) {
-    add_losses(now, name, pool, pool.steps_max - steps.size(), command);
-  }
   bool has_upkeep = false;
-  if (feature_level >= kBalanceFeatureLevel && !pool.planner.settings().is_being_deleted) {
+  if (!pool.planner.settings().is_being_deleted) {
+    add_losses(now, name, pool, pool.steps_max - steps.size(), command);
     has_upkeep = add_failing_records(view, name, pool.planner.failing_workers(), command);
     has_upkeep |= add_timers_of_absent_drains(view, name, command);
     has_upkeep |= add_erasures_of_weights(view, name, pool.ended_weights, command);

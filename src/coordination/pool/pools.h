@@ -66,7 +66,7 @@ class Pools {
     std::string command;
   };
   // Returns the next command to propose, if this server is the leader. Report its outcome with on_proposal_finished().
-  [[nodiscard]] std::optional<Decision> next_proposal(Instant now, const keyspace::View& view, uint64_t feature_level);
+  [[nodiscard]] std::optional<Decision> next_proposal(Instant now, const keyspace::View& view);
   void on_proposal_finished(Instant now, const std::string& pool, uint64_t number, ProposalOutcome outcome);
   [[nodiscard]] Instant next_deadline() const {
     return pool_deadlines_.empty() ? kNever : pool_deadlines_.begin()->first;
@@ -135,8 +135,7 @@ class Pools {
   void load_next_batch(Instant now, const keyspace::View& view, size_t keys_max);
   void end_waits_as_follower(Instant now);
   [[nodiscard]] std::optional<std::string> build_next_command(Instant now, const keyspace::View& view,
-                                                              uint64_t feature_level, const std::string& name,
-                                                              Pool& pool);
+                                                              const std::string& name, Pool& pool);
   static void add_losses(Instant now, const std::string& name, Pool& pool, size_t count_max, CommandBuilder& command);
   static void add_steps(const keyspace::View& view, const std::string& name, Pool& pool,
                         const std::vector<Planner::Step>& steps, CommandBuilder& command);

@@ -311,7 +311,6 @@ TEST_F(PoolsTest, AnItemWaitsForAWorkerThatRestarts) {
 }
 
 TEST_F(PoolsTest, NoItemWaitsForADrainedWorker) {
-  backend_.level = kBalanceFeatureLevel;
   make("a");
   make("b");
   (void)round_trip(serve_of(1, 1, "w1"));
@@ -331,8 +330,7 @@ TEST_F(PoolsTest, NoItemWaitsForADrainedWorker) {
   stop.mutable_stop_serving()->set_worker("w1");
   (void)round_trip(stop);
   ASSERT_TRUE(backend_.coordinator().pools().find("p")->keeps_items_for("w1"));
-  backend_.apply({.kind = keyspace::CommandKind::kInternal},
-                 *encode_drain(backend_.view(), backend_.level, "p", "w1", false, true));
+  backend_.apply({.kind = keyspace::CommandKind::kInternal}, *encode_drain(backend_.view(), "p", "w1", false, true));
   backend_.settle();
   EXPECT_EQ(owner_of("a"), "w2 on 2");
   backend_.coordinator().before_state_replaced(backend_.now);
@@ -427,9 +425,8 @@ TEST_F(PoolsTest, BadRequestsAreRefused) {
 }
 
 TEST_F(PoolsTest, ADrainOutlastsASessionButNotANewStartOrADay) {
-  backend_.level = kBalanceFeatureLevel;
   const auto drain = [&](bool undo) {
-    const auto command = encode_drain(backend_.view(), backend_.level, "p", "w", undo);
+    const auto command = encode_drain(backend_.view(), "p", "w", undo);
     if (command) backend_.apply({.kind = keyspace::CommandKind::kInternal}, *command);
     backend_.settle();
     return command.has_value();
@@ -477,14 +474,6 @@ TEST_F(PoolsTest, ADrainOutlastsASessionButNotANewStartOrADay) {
   EXPECT_TRUE(come_back(true));
 }
 
-TEST_F(PoolsTest, BeforeLevel9ADrainWritesNoNewRecord) {
-  (void)round_trip(serve_of(1, 1, "w"));
-  backend_.apply({.kind = keyspace::CommandKind::kInternal}, *encode_drain(backend_.view(), 8, "p", "w", false));
-  make("a");
-  EXPECT_EQ(owner_of("a"), "none");
-  EXPECT_EQ(backend_.record_keys().find("drain"), std::string::npos);
-}
-
 class BusyPoolsTest : public PoolsTest {
  protected:
   BusyPoolsTest() : PoolsTest({.pool_keys_per_turn = 2}) {}
@@ -528,7 +517,6 @@ TEST_F(BusyPoolsTest, GrantsAndFailuresInOneTurnAllCount) {
 }
 
 TEST_F(PoolsTest, AServerThatStartsKnowsWhoIsSetAside) {
-  backend_.level = kBalanceFeatureLevel;
   for (int i = 0; i < 10; ++i) make(fmt::format("i{}", i));
   (void)round_trip(serve_of(1, 1, "broken"));
   (void)round_trip(serve_of(2, 1, "good", 1));

@@ -33,9 +33,7 @@ class TunePoolCall final : public PoolCall<v1::TunePool> {
   }
 
   bool run_pool_step(uint32_t& /*units*/, const v1::PoolSettings& settings) override {
-    if (host().feature_level() < kBalanceFeatureLevel) {
-      fail(native_error(kBalanceNotEnabled));
-    } else if (settings.ends()) {
+    if (settings.ends()) {
       fail_as_deleted();
     } else {
       store();

@@ -29,12 +29,11 @@ constexpr Duration kHeldRunsReviewInterval = std::chrono::milliseconds(500);
 struct Queues::Command {
   Instant now;
   const keyspace::View& view;
-  uint64_t feature_level = 0;
   CommandBuilder builder;
   size_t events_left = 0;                           // the number of events that still fit
   std::set<LeaseId> guarded_consumers;              // the consumers whose records are already guarded
   std::set<std::string, std::less<>> dead_letters;  // the keys that the command writes in dead-letter queues
-  RunChanges runs{view, feature_level};
+  RunChanges runs{view};
 };
 
 void Queues::set_leader_term(Term term) {
@@ -54,11 +53,11 @@ Instant Queues::next_deadline() const {
                    rate_deadlines_.empty() ? kNever : rate_deadlines_.begin()->first});
 }
 
-std::optional<Queues::Decision> Queues::next_proposal(Instant now, const keyspace::View& view, uint64_t feature_level) {
+std::optional<Queues::Decision> Queues::next_proposal(Instant now, const keyspace::View& view) {
   // Plan only when the index has caught up with all changes.
   if (!may_propose()) return std::nullopt;
   std::optional<std::string> command = drop_abandoned_takes(now);
-  if (!command) command = build_assignments(now, view, feature_level);
+  if (!command) command = build_assignments(now, view);
   if (!command) return std::nullopt;
   return Decision{.number = pacer_.begin(), .command = std::move(*command)};
 }
@@ -79,13 +78,13 @@ std::optional<std::string> Queues::drop_abandoned_takes(Instant now) const {
   return command.build();
 }
 
-std::optional<std::string> Queues::build_assignments(Instant now, const keyspace::View& view, uint64_t feature_level) {
+std::optional<std::string> Queues::build_assignments(Instant now, const keyspace::View& view) {
   while (!rate_deadlines_.empty() && rate_deadlines_.begin()->first <= now) {
     queues_to_plan_.insert(std::move(rate_deadlines_.extract(rate_deadlines_.begin()).value().second));
   }
   if (release_runs_at_ <= now) release_runs({});
   if (!has_decisions()) return std::nullopt;
-  Command command{.now = now, .view = view, .feature_level = feature_level, .events_left = pacer_.batch_size()};
+  Command command{.now = now, .view = view, .events_left = pacer_.batch_size()};
   // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
   const keyspace::Record* const last = view.system_record(kQueueSequencerRecordKey);
   command.builder.if_record_written_at(kQueueSequencerRecordKey, last == nullptr ? LogIndex() : last->last_write_index);
@@ -103,7 +102,6 @@ std::optional<std::string> Queues::build_assignments(Instant now, const keyspace
 
 // A queue stays listed until its records need no change, so a command that fails is made again.
 bool Queues::record_streaks(Command& out) {
-  if (out.feature_level < kBalanceFeatureLevel) streaks_to_record_.clear();
   for (; !streaks_to_record_.empty(); streaks_to_record_.erase(streaks_to_record_.begin())) {
     const auto& [name, queue] = *queues_.find(*streaks_to_record_.begin());
     if (queue.is_loaded && add_failing_records(out.view, name, queue.failures.failing_streaks(), out.builder))
@@ -326,12 +324,10 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
     const std::string record_key = task_record_key(name, task.name);
     const keyspace::Record* const stored = out.view.system_record(record_key);
     out.builder.if_record_written_at(record_key, stored == nullptr ? LogIndex() : stored->last_write_index);
-    // Records of earlier feature levels cannot mark a suspect, so there every lost task is charged.
-    TaskLoss lost = loss->second;
-    lost.tasks = out.feature_level < kTimersFeatureLevel ? 1 : lost.tasks;
+    const TaskLoss& lost = loss->second;
     const TaskRecord record = record_after_loss(task_record(out.view, name, *found), lost);
     if (lost.costs_attempt() && record.attempts >= attempts_max_of(queue.settings) &&
-        add_dead_letter(out.view, out.feature_level, name, *found, record, out.builder)) {
+        add_dead_letter(out.view, name, *found, record, out.builder)) {
       REACHED(queue_task_buried);
       out.runs.on_end({.queue = name, .task = task.name}, v1::LastRun::DEAD);
       out.dead_letters.insert(item_key(dead_letter_queue_name(name), task.name));
@@ -340,7 +336,7 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
       out.events_left -= std::min(out.events_left, kDeadLetterEventCost);
       return;
     }
-    add_task_record(out.feature_level, name, *found, record, out.builder);
+    add_task_record(name, *found, record, out.builder);
   }
   const Consumers::Consumer& consumer = consumers_.at(lease);
   if (out.guarded_consumers.insert(lease).second) {

@@ -7,7 +7,6 @@ namespace {
 class AwayTest : public QueuesTest {
  protected:
   AwayTest() {
-    backend_.level = kWorkersFeatureLevel;
     put("q/old");
     (void)consume(1, 5);
   }
@@ -51,12 +50,8 @@ TEST_F(AwayTest, ALateMarkIsErasedOnceWritesWorkAgain) {
   EXPECT_FALSE(is_marked());
 }
 
-TEST_F(AwayTest, AServerWritesNoMarkWhileItStopsOrBeforeLevel10) {
+TEST_F(AwayTest, AServerWritesNoMarkWhileItStops) {
   backend_.stops = true;
-  close(attach());
-  EXPECT_FALSE(is_marked());
-  backend_.stops = false;
-  backend_.level = kBalanceFeatureLevel;
   close(attach());
   EXPECT_FALSE(is_marked());
 }

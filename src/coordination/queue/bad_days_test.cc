@@ -106,7 +106,7 @@ TEST_F(BadDaysTest, AWaitersExpiryReadsOnlyTheFrontOfItsLock) {
   }
   LockFronts fronts;
   for (int64_t session = 10; session < 110; ++session)
-    EXPECT_EQ(encode_expiry_with_lock_delay(backend_.view(), LeaseId(session), 10, &fronts).has_value(), session < 13);
+    EXPECT_EQ(encode_expiry_with_lock_delay(backend_.view(), LeaseId(session), &fronts).has_value(), session < 13);
   EXPECT_LE(fronts.at("counted/").claims(), 16U);
 }
 

@@ -22,8 +22,7 @@ inline constexpr uint32_t kHarmlessLossesMax = 5;
 // A task whose worker was lost. What follows from that is stored when the task is next assigned.
 struct TaskLoss {
   Revision token;
-  uint32_t tasks = 0;        // how many tasks the worker had, including this one
-  bool has_counter = false;  // the feature level allows TaskRecord::shared_loss_count
+  uint32_t tasks = 0;  // how many tasks the worker had, including this one
   [[nodiscard]] bool costs_attempt() const { return tasks == 1; }
 };
 
@@ -33,7 +32,7 @@ struct TaskLoss {
     ++record.attempts;
     record.error = kWorkerLostError;
     record.stack_trace = StackTrace::kNone;
-  } else if (loss.has_counter && record.runs_among_max == 0 && record.shared_loss_count < kHarmlessLossesMax) {
+  } else if (record.runs_among_max == 0 && record.shared_loss_count < kHarmlessLossesMax) {
     ++record.shared_loss_count;
   } else if (record.runs_among_max == 0) {
     record.runs_among_max = kTasksPerConsumerMax;

@@ -8,8 +8,6 @@ namespace {
 
 class FailingConsumersTest : public QueuesTest {
  protected:
-  FailingConsumersTest() { backend_.level = kWorkersFeatureLevel; }
-
   // Session 1 has room for one task. Session 2 is busy with a long one.
   void begin(const std::string& attempts = "10", const std::string& more = "") {
     set(fmt::format(R"({{"attempts":{},"backoff_ms":100,"backoff_max_ms":100{}}})", attempts, more));
@@ -156,8 +154,6 @@ TEST_F(FailingConsumersTest, PostponingCostsNoAttemptIsNoFailureAndKeepsTheOrder
   }
   EXPECT_EQ(record_of("q", "k:first").attempts, 0U);
   EXPECT_EQ(set_aside(), "");
-  backend_.level = kBalanceFeatureLevel;
-  EXPECT_EQ(postpone("k:first", 1), "error NOT_YET");
 }
 
 TEST_F(FailingConsumersTest, PostponedTasksTakeTurnsWithYoungerOnes) {

@@ -184,8 +184,6 @@ TEST_F(QueueControlsTest, AGuardThatFailsEnqueuesNothing) {
   EXPECT_EQ(enqueue("a", guarded_by(token + 1)), "error GUARD_FAILED");
   EXPECT_FALSE(exists("q/a"));
   EXPECT_EQ(enqueue("a", guarded_by(token)), "enqueued");
-  backend_.level = 5;
-  EXPECT_EQ(enqueue("b"), "error NOT_YET");
 }
 
 TEST(QueueSettings, RetryDelaysStayBetweenTheFirstAndTheLongest) {

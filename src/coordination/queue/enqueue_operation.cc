@@ -107,20 +107,13 @@ v1::EnqueueResult check_for_duplicate(const keyspace::View& view, const TaskName
   return result;
 }
 
-void add_new_task(const keyspace::View& view, uint64_t feature_level, const TaskName& name, const TaskToEnqueue& task,
-                  uint64_t unique_for_ms, CommandBuilder& command) {
+void add_new_task(const keyspace::View& view, const TaskName& name, const TaskToEnqueue& task, uint64_t unique_for_ms,
+                  CommandBuilder& command) {
   const std::string key = item_key(name.queue, name.task);
-  if (feature_level < kTimersFeatureLevel) {
-    // Records of the older formats outlive a put, so the command must see all that it has to erase.
-    const std::optional<keyspace::KeyValue> there = view.get(key);
-    command.if_mod_revision(key, there ? there->mod : Revision());
-  }
   command.if_attached_to_lease(key, {}).put(key, task.payload, {});
   add_task_reset(view, name, command);
-  if (task.headers != nullptr && feature_level >= kJobsFeatureLevel)
-    add_headers(name, encode_headers(*task.headers), command);
-  if (task.delay_ms > 0)
-    add_task_delay(view, feature_level, name, nullptr, task_timer_ms(feature_level, task.delay_ms), command);
+  if (task.headers != nullptr) add_headers(name, encode_headers(*task.headers), command);
+  if (task.delay_ms > 0) add_task_delay(name, nullptr, task_timer_ms(task.delay_ms), command);
   if (unique_for_ms > 0) {
     command.put_record(unique_mark_key(name), encode_unique_mark(unique_for_ms), {});
   } else {
@@ -163,13 +156,9 @@ void EnqueueOperation::require_access(access::Check& check, const OperationConte
 
 Plan EnqueueOperation::plan(const OperationContext& context) {
   const keyspace::View& view = backend_.view();
-  const uint64_t level = backend_.feature_level();
   const std::string& queue = context.names.front();
   const std::vector<TaskToEnqueue> tasks = tasks_to_enqueue(context.request);
-  std::optional<Refusal> refusal = refusal_to_enqueue(view, queue, tasks);
-  if (context.request.has_enqueue_many() && level < kTimersFeatureLevel) refusal = kQueueControlsNotEnabled;
-  if (context.request.has_enqueue_with_headers() && level < kJobsFeatureLevel) refusal = kJobsNotEnabled;
-  if (level < kQueuesFeatureLevel) refusal = kQueuesNotEnabled;
+  const std::optional<Refusal> refusal = refusal_to_enqueue(view, queue, tasks);
   if (refusal) return context.is_state_current ? Plan(*refusal) : Plan(NeedsReadRound{});
 
   // The caller's guards come first, for on_guard_failed().
@@ -189,7 +178,7 @@ Plan EnqueueOperation::plan(const OperationContext& context) {
     const TaskName name{.queue = queue, .task = task.name};
     const bool is_conditional = options.if_absent() || unique_for_ms > 0;
     results.results.push_back(is_conditional ? check_for_duplicate(view, name, command) : v1::ENQUEUED);
-    if (results.results.back() == v1::ENQUEUED) add_new_task(view, level, name, task, unique_for_ms, command);
+    if (results.results.back() == v1::ENQUEUED) add_new_task(view, name, task, unique_for_ms, command);
   }
   // A retry must get the same answer, which the tasks cannot tell once they are done.
   if (std::ranges::any_of(results.results, [](v1::EnqueueResult result) { return result != v1::ENQUEUED; })) {

@@ -78,21 +78,20 @@ TEST_F(QueueLifeTest, ALeaderLosesNoTimeToATickThatItHadGivenUpOn) {
   EXPECT_EQ(running(), "a");
 }
 
-TEST_F(QueueLifeTest, ADelayOfAnEarlierReleaseGoesOnWhereItWas) {
-  backend_.level = 5;
+TEST_F(QueueLifeTest, ADelayOfAnEarlierReleaseBecomesATimer) {
+  apply(CommandBuilder()
+            .put("q/a", "", {})
+            .grant(LeaseId(77), 100'000)
+            .put_record(delay_record_key("q", "a"), encode_delay_record({}), LeaseId(77))
+            .build());
   (void)consume(1, 1);
-  (void)enqueue_later("a", 100s);
-  EXPECT_EQ(backend_.keyspace().tables().leases().size(), 4U);
+  EXPECT_FALSE(backend_.view().lease(LeaseId(77)));
   backend_.advance(70s);
-  backend_.lease_age_ms = 70'000;
   restart();
-  backend_.advance(10s);
-  backend_.level = 6;
-  backend_.advance(20s);
-  EXPECT_EQ(backend_.keyspace().tables().leases().size(), 3U);
+  backend_.advance(30s);
   EXPECT_EQ(running(), "");
-  backend_.advance(1100ms);
-  EXPECT_EQ(running(), "a");
+  backend_.advance(30s);
+  EXPECT_EQ(running(), "a") << "a lease would have started again";
 }
 
 TEST_F(QueueLifeTest, ALockDelayGoesOnAcrossRestarts) {
@@ -100,7 +99,7 @@ TEST_F(QueueLifeTest, ALockDelayGoesOnAcrossRestarts) {
   acquire.mutable_acquire()->add_names("backup");
   acquire.mutable_acquire()->set_lock_delay_ms(30'000);
   (void)round_trip(acquire);
-  apply(encode_expiry_with_lock_delay(backend_.view(), LeaseId(1), 6).value());
+  apply(encode_expiry_with_lock_delay(backend_.view(), LeaseId(1)).value());
   for (int round = 0; round < 3; ++round) {
     backend_.advance(10s);
     backend_.restart();
@@ -133,9 +132,12 @@ TEST_F(QueueLifeTest, OnlyTheTaskThatKillsItsWorkersIsCharged) {
 TEST_F(QueueLifeTest, OneWorkerDrainsForASuspectWhileTheOthersGoOn) {
   put("q/a");
   put("q/b");
-  for (const int64_t session : {10, 11}) stream_.open(session);
-  (void)consume(10, 2);
-  expire(10);
+  for (int64_t session = 20; session <= 20 + kHarmlessLossesMax; ++session) {
+    stream_.open(session);
+    (void)consume(session, 2);
+    expire(session);
+  }
+  stream_.open(11);
   (void)consume(11, 2);
   for (const char* task : {"c", "d"}) put(fmt::format("q/{}", task));
   (void)consume(1, 1);
@@ -232,24 +234,21 @@ TEST_F(QueueLifeTest, TheNewPutDecides) {
 }
 
 TEST_F(QueueLifeTest, NothingRemainsOfWhatWasDeleted) {
-  for (const uint64_t level : {5U, 6U}) {
-    backend_.level = level;
-    (void)consume(1, 1);
-    put("q/failed");
-    (void)failed(1, "failed");
-    (void)enqueue_later("later", 24h);
-    (void)enqueue_later("later", 48h);
-    apply(CommandBuilder()
-              .put("q.dead/x", "", {})
-              .put_record(task_record_key("q.dead", "x"), encode(TaskRecord()), {})
-              .build());
-    (void)consume(1, 0);
-    apply(encode_delete_queue(backend_.view(), "q"));
-    for (const char* key : {"q/failed", "q/later", "q.dead/x"}) erase(key);
-    backend_.advance(1s);
-    EXPECT_EQ(backend_.record_keys(), "") << level;
-    EXPECT_EQ(backend_.keyspace().tables().leases().size(), 3U) << level;
-  }
+  (void)consume(1, 1);
+  put("q/failed");
+  (void)failed(1, "failed");
+  (void)enqueue_later("later", 24h);
+  (void)enqueue_later("later", 48h);
+  apply(CommandBuilder()
+            .put("q.dead/x", "", {})
+            .put_record(task_record_key("q.dead", "x"), encode(TaskRecord()), {})
+            .build());
+  (void)consume(1, 0);
+  apply(encode_delete_queue(backend_.view(), "q"));
+  for (const char* key : {"q/failed", "q/later", "q.dead/x"}) erase(key);
+  backend_.advance(1s);
+  EXPECT_EQ(backend_.record_keys(), "");
+  EXPECT_EQ(backend_.keyspace().tables().leases().size(), 3U);
 }
 
 TEST_F(QueueLifeTest, WhatAnEarlierReleaseLeftIsCleanedUp) {

@@ -11,14 +11,12 @@
 namespace conclave::coordination {
 namespace {
 
-constexpr size_t kLeaseQuestionsInFlightMax = 64;
-constexpr Duration kLeaseQuestionRetryDelay = std::chrono::milliseconds(250);
 constexpr size_t kConversionsPerCommandMax = 32;
 
 }  // namespace
 
 OldDelays::OldDelays(const SessionParts& parts)
-    : options_(parts.options), backend_(parts.backend), pending_(parts.pending), pacer_(kConversionsPerCommandMax) {}
+    : options_(parts.options), backend_(parts.backend), pacer_(kConversionsPerCommandMax) {}
 
 void OldDelays::on_applied(Instant now, const keyspace::Applied& applied) {
   for (const keyspace::RecordChange& change : applied.effects.records) {
@@ -26,25 +24,16 @@ void OldDelays::on_applied(Instant now, const keyspace::Applied& applied) {
     if (const keyspace::Record* const record = backend_.view().system_record(change.key))
       note_lease(now, record->lease);
   }
-  if (leases_to_ask_about_.empty() && leases_to_convert_.empty()) return;
-  for (const LeaseId lease : applied.effects.leases_ended) {
-    leases_to_ask_about_.erase(lease);
-    leases_to_convert_.erase(lease);
-  }
+  if (leases_to_convert_.empty()) return;
+  for (const LeaseId lease : applied.effects.leases_ended) leases_to_convert_.erase(lease);
 }
 
 void OldDelays::note_lease(Instant now, LeaseId lease) {
   const std::optional<keyspace::LeaseInfo> found = backend_.view().lease(lease);
-  if (!found || leases_to_convert_.contains(lease)) return;
-  leases_to_ask_about_.try_emplace(lease, now + with_drift_margin(std::chrono::milliseconds(found->ttl_ms)));
-}
-
-bool OldDelays::may_ask() const {
-  return !leases_to_ask_about_.empty() && questions_in_flight_ < kLeaseQuestionsInFlightMax && ask_again_at_ == kNever;
+  if (found) leases_to_convert_.try_emplace(lease, now + with_drift_margin(std::chrono::milliseconds(found->ttl_ms)));
 }
 
 void OldDelays::work(Instant now) {
-  while (may_ask()) ask_leader();
   if (!next_key_to_load_) return;
   const std::string from = *std::exchange(next_key_to_load_, std::nullopt);
   size_t count = 0;
@@ -58,37 +47,8 @@ void OldDelays::work(Instant now) {
   });
 }
 
-void OldDelays::ask_leader() {
-  const auto [lease, ends_by] = *leases_to_ask_about_.begin();
-  leases_to_ask_about_.erase(leases_to_ask_about_.begin());
-  ++questions_in_flight_;
-  const auto on_answer = [this, lease, ends_by](Instant now, BackendRequestId, const RequestResult& answer) {
-    --questions_in_flight_;
-    if (!backend_.view().lease(lease)) return;
-    if (answer.kind != RequestResult::Kind::kReady) {
-      leases_to_ask_about_.emplace(lease, ends_by);
-      ask_again_at_ = now + kLeaseQuestionRetryDelay;
-      return;
-    }
-    // The answer is rounded down. It is zero if the leader is ending the lease, which then needs no better time.
-    const Instant by_leader = now + with_drift_margin(std::chrono::milliseconds(answer.left_ms + 1));
-    leases_to_convert_.emplace(lease, answer.left_ms > 0 ? std::min(ends_by, by_leader) : ends_by);
-  };
-  backend_.lease_ttl(pending_.add(on_answer), lease);
-}
-
-Instant OldDelays::next_deadline() const {
-  return std::min(ask_again_at_, pacer_.next_deadline());
-}
-
-void OldDelays::tick(Instant now) {
-  pacer_.tick(now);
-  if (now >= ask_again_at_) ask_again_at_ = kNever;
-}
-
 bool OldDelays::has_decisions() const {
-  return is_leader_ && !leases_to_convert_.empty() && pacer_.may_propose() &&
-         backend_.feature_level() >= kTimersFeatureLevel;
+  return is_leader_ && !leases_to_convert_.empty() && pacer_.may_propose();
 }
 
 std::optional<Proposal> OldDelays::next_proposal(Instant now) {

@@ -1,8 +1,7 @@
-// Turns the delays of feature levels 4 and 5, which are leases, into timers once the cluster has reached level 6.
+// Turns the delays of feature levels 4 and 5, which are leases, into timers.
 //
-// Only the leader knows how much of a lease is left, and each new leader starts it again. So every server asks the
-// leader as soon as it sees such a lease. In a rolling upgrade that is while the old leader still leads, and the delay
-// ends on time.
+// The data does not say how much of such a lease is left, so the delay starts again once. It ends late, but never
+// early.
 #pragma once
 
 #include <cstddef>
@@ -23,27 +22,21 @@ class OldDelays final : public Primitive {
   void rebuild() override { next_key_to_load_.emplace(); }
   void set_leader_term(Term term) override { is_leader_ = term != Term(); }
   [[nodiscard]] std::optional<Proposal> next_proposal(Instant now) override;
-  [[nodiscard]] Instant next_deadline() const override;
-  void tick(Instant now) override;
-  [[nodiscard]] bool has_work() const override { return next_key_to_load_ || may_ask() || has_decisions(); }
+  [[nodiscard]] Instant next_deadline() const override { return pacer_.next_deadline(); }
+  void tick(Instant now) override { pacer_.tick(now); }
+  [[nodiscard]] bool has_work() const override { return next_key_to_load_ || has_decisions(); }
   void work(Instant now) override;
 
  private:
-  [[nodiscard]] bool may_ask() const;
   [[nodiscard]] bool has_decisions() const;
   void note_lease(Instant now, LeaseId lease);
-  void ask_leader();
   void add_conversion(Instant now, LeaseId lease, Instant ends_by, CommandBuilder& command) const;
 
   const CoordinatorOptions& options_;
   SessionsBackend& backend_;
-  PendingRequests& pending_;
   std::optional<std::string> next_key_to_load_;
   // Each lease with the local time by which its delay has surely passed.
-  std::map<LeaseId, Instant> leases_to_ask_about_;
   std::map<LeaseId, Instant> leases_to_convert_;
-  size_t questions_in_flight_ = 0;
-  Instant ask_again_at_ = kNever;
 
   bool is_leader_ = false;
   DecisionPacer pacer_;

@@ -25,10 +25,6 @@ class OutcomeCall final : public TaskCall<v1::AwaitTask> {
 
  protected:
   void run() override {
-    if (host().feature_level() < kJobsFeatureLevel) {
-      fail(native_error(kJobsNotEnabled));
-      return;
-    }
     const bool keeps_results = queues().settings_of(view(), queue()).keep_result_ms() > 0;
     const std::optional<v1::TaskDescription> task = latest_outcome();
     const bool has_result = task && task->result_state() != v1::NO_RESULT;

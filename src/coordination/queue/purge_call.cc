@@ -88,7 +88,7 @@ class PurgeQueueCall final : public PassCall<v1::PurgeQueue, v1::QueuePurged> {
       }
       ++added;
       command.if_mod_revision_below(task.key, cursor.cut_off.next()).if_create_revision(owner, Revision());
-      add_task_deletion(state, host().feature_level(), queue(), task, command);
+      add_task_deletion(state, queue(), task, command);
       return true;
     };
     const std::string prefix = item_key(queue(), {});
@@ -106,8 +106,7 @@ class PurgeQueueCall final : public PassCall<v1::PurgeQueue, v1::QueuePurged> {
       ++cursor.sweep;
       return;
     }
-    const bool has_results = request().forget_done() && host().feature_level() >= kJobsFeatureLevel;
-    cursor.phase = has_results ? Phase::kResults : Phase::kDone;
+    cursor.phase = request().forget_done() ? Phase::kResults : Phase::kDone;
     counts.set_running(static_cast<int64_t>(queues().summary(queue()).value_or(Queues::Summary()).running));
   }
   // A caller may be about to read the result of a task that has finished since the purge began.

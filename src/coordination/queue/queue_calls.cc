@@ -5,7 +5,6 @@
 
 #include <fmt/format.h>
 
-#include "base/feature_levels.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/inspection/declared_list_call.h"
@@ -22,12 +21,6 @@ namespace conclave::coordination {
 namespace {
 
 using keyspace::GrpcCode;
-
-// A new cluster reaches the feature level within moments, so CreateQueue polls for it.
-constexpr int kQueueLevelPollsMax = 40;
-// Clients that know settings also wait by themselves, and must hear the cause before their own timeout.
-constexpr int kSettingsLevelPollsMax = 10;
-constexpr Duration kQueueLevelPollInterval = std::chrono::milliseconds(50);
 
 v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView& view, Instant now,
                               const std::string& name, size_t troubles_max) {
@@ -84,7 +77,6 @@ template <class Request>
 class QueueSettingsCall : public QueueCall<Request> {
  public:
   using QueueCall<Request>::QueueCall;
-  void on_timer(Instant /*now*/) final { this->begin(); }
 
  protected:
   // Stores the settings, and calls done() when they are in force.
@@ -95,19 +87,6 @@ class QueueSettingsCall : public QueueCall<Request> {
     const std::optional<keyspace::KeyValue> declared = this->view().get(queue_key(this->queue()));
     stored_ = decode_queue_settings(text);
     if (declared && declared->value == text) return this->done();
-    const bool has_settings = text != kNoQueueSettings;
-    const uint64_t level = this->host().feature_level();
-    std::optional<Refusal> refusal;
-    if (level < kJobsFeatureLevel && this->request().settings().keep_result_ms() > 0) {
-      refusal = kJobsNotEnabled;
-    } else if (level < (has_settings ? kTimersFeatureLevel : kQueuesFeatureLevel)) {
-      refusal = has_settings ? kQueueControlsNotEnabled : kQueuesNotEnabled;
-    }
-    if (refusal) {
-      if (++level_polls_ > (has_settings ? kSettingsLevelPollsMax : kQueueLevelPollsMax))
-        return this->fail(native_error(*refusal));
-      return this->host().set_timer(this->host().now() + kQueueLevelPollInterval);
-    }
     add_queue_settings(this->view(), this->queue(), text, command);
     this->write_command(command.build());
   }
@@ -115,7 +94,6 @@ class QueueSettingsCall : public QueueCall<Request> {
 
  private:
   v1::QueueSettings stored_;
-  int level_polls_ = 0;
 };
 
 class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
@@ -174,12 +152,7 @@ class DeclareQueueCall final : public QueueCall<v1::DeclareQueue> {
     const bool exists = is_queue(view(), queue());
     in_force_ = queues().settings_of(view(), queue());
     CommandBuilder command;
-    if (host().feature_level() < kDeclarationsFeatureLevel) {
-      fail(native_error(kDeclarationsNotEnabled));
-      return true;
-    }
-    plan_ = plan_declaration(view(), host().feature_level(), queue(), request().declarer(),
-                             exists ? &in_force_ : nullptr, news, command);
+    plan_ = plan_declaration(view(), queue(), request().declarer(), exists ? &in_force_ : nullptr, news, command);
     if (plan_.write == DeclarationPlan::Write::kNone) {
       done();
     } else if (may_skip_write()) {

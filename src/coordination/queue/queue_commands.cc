@@ -8,48 +8,27 @@
 #include "coordination/work/declaration.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/task_attachments.h"
-#include "keyspace/common/digest.h"
 
 namespace conclave::coordination {
-namespace {
-
-// Before feature level 6, a delay is a lease that the cluster grants to itself.
-void add_delay_lease(const keyspace::View& view, const TaskName& name, Revision created, uint64_t delay_ms,
-                     CommandBuilder& command) {
-  const std::string key = delay_record_key(name.queue, name.task);
-  const LeaseId lease = derive_internal_lease_id({}, view.index(), keyspace::hash_bytes(key, delay_ms));
-  command.if_no_lease(lease)
-      .grant(lease, static_cast<int64_t>(delay_ms))
-      .put_record(key, encode_delay_record(created), lease);
-}
-
-}  // namespace
 
 void add_queue_sequencer_write(CommandBuilder& command) {
   command.put_record(kQueueSequencerRecordKey, "\1", {});
 }
 
-void add_task_record(uint64_t feature_level, ByteView queue, const keyspace::KeyValue& task, TaskRecord record,
-                     CommandBuilder& command) {
+void add_task_record(ByteView queue, const keyspace::KeyValue& task, TaskRecord record, CommandBuilder& command) {
   record.created = task.create;
-  record.as_of = feature_level < kTimersFeatureLevel ? Revision() : task.mod;
-  record.attempts =
-      std::min(record.attempts, record.as_of == Revision() ? kTaskAttemptsDefault : kTaskAttemptsSettingMax);
+  record.as_of = task.mod;
+  record.attempts = std::min(record.attempts, kTaskAttemptsSettingMax);
   command.put_record(task_record_key(queue, task_name_of(queue, task)), encode(record), {});
 }
 
-uint64_t task_timer_ms(uint64_t feature_level, uint64_t delay_ms) {
-  if (feature_level < kTimersFeatureLevel) return delay_ms;
+uint64_t task_timer_ms(uint64_t delay_ms) {
   const Duration length = without_drift_margin(std::chrono::milliseconds(delay_ms));
   return static_cast<uint64_t>(std::chrono::ceil<std::chrono::milliseconds>(length).count());
 }
 
-void add_task_delay(const keyspace::View& view, uint64_t feature_level, const TaskName& name,
-                    const keyspace::KeyValue* task, uint64_t delay_ms, CommandBuilder& command) {
-  if (feature_level < kTimersFeatureLevel) {
-    const std::optional<keyspace::KeyValue> before = view.get(item_key(name.queue, name.task));
-    add_delay_lease(view, name, before ? before->create : Revision(), delay_ms, command);
-  } else if (task == nullptr) {
+void add_task_delay(const TaskName& name, const keyspace::KeyValue* task, uint64_t delay_ms, CommandBuilder& command) {
+  if (task == nullptr) {
     command.put_record_with_revision(task_timer_key(name),
                                      encode(TimerRecord{.time = std::chrono::milliseconds(delay_ms)}));
   } else {
@@ -75,13 +54,13 @@ void add_unique_mark_erasure(const keyspace::View& view, const TaskName& name, C
   add_record_erasure(view, kUniqueMarkPrefix, name, command);
 }
 
-void add_task_deletion(const keyspace::View& view, uint64_t feature_level, ByteView queue,
-                       const keyspace::KeyValue& task, CommandBuilder& command) {
+void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
+                       CommandBuilder& command) {
   command.if_attached_to_lease(task.key, {}).erase(task.key);
   const TaskName name{.queue = queue, .task = task_name_of(queue, task)};
   add_unique_mark_erasure(view, name, command);
   // Only a schedule's last run changes its progress here, so a command that deletes many tasks writes that once.
-  RunChanges runs(view, feature_level);
+  RunChanges runs(view);
   if (!runs.on_end(name, v1::LastRun::CANCELLED)) return;
   // With this guard the command still counts as a release, which no quota or rate stops.
   runs.add_to(command.if_create_revision(task.key, task.create));
@@ -89,11 +68,11 @@ void add_task_deletion(const keyspace::View& view, uint64_t feature_level, ByteV
 
 void add_done_timer(const TaskName& name, uint64_t unique_for_ms, CommandBuilder& command) {
   // With the timers' margin of 1 %, a name that is unique for 23 h 50 min would still be taken the next night.
-  const std::chrono::milliseconds length(task_timer_ms(kTimersFeatureLevel, unique_for_ms));
+  const std::chrono::milliseconds length(task_timer_ms(unique_for_ms));
   command.put_record(done_timer_key(name), encode(TimerRecord{.time = length}), {});
 }
 
-bool add_dead_letter(const keyspace::View& view, uint64_t feature_level, ByteView queue, const keyspace::KeyValue& task,
+bool add_dead_letter(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
                      const TaskRecord& last_failure, CommandBuilder& command) {
   if (!view.namespaces().owns_dead_letters(queue)) return false;
   const std::string dead_queue = dead_letter_queue_name(queue);
@@ -111,11 +90,7 @@ bool add_dead_letter(const keyspace::View& view, uint64_t feature_level, ByteVie
   add_headers(dead, find_headers(view, queue, task), command);
   const std::string record_key = task_record_key(dead.queue, dead.task);
   const TaskRecord record{.error = last_failure.error, .stack_trace = last_failure.stack_trace};
-  if (feature_level < kTimersFeatureLevel) {
-    command.put_record(record_key, encode(record), {});
-  } else {
-    command.put_record_with_revision(record_key, encode_without_revision(record));
-  }
+  command.put_record_with_revision(record_key, encode_without_revision(record));
   return true;
 }
 

@@ -1,4 +1,4 @@
-// Builds the parts of commands that change a task and its records. Below feature level 6 they write the older formats.
+// Builds the parts of commands that change a task and its records.
 #pragma once
 
 #include <cstdint>
@@ -15,14 +15,12 @@ namespace conclave::coordination {
 void add_queue_sequencer_write(CommandBuilder& command);
 
 // The record applies until the task is put again.
-void add_task_record(uint64_t feature_level, ByteView queue, const keyspace::KeyValue& task, TaskRecord record,
-                     CommandBuilder& command);
+void add_task_record(ByteView queue, const keyspace::KeyValue& task, TaskRecord record, CommandBuilder& command);
 // The replicated clock runs slow by its drift margin, which a task's delay does not need. Returns the time on that
 // clock which lasts `delay_ms` by the leader's own. Use it once, when a user's delay is first stored.
-[[nodiscard]] uint64_t task_timer_ms(uint64_t feature_level, uint64_t delay_ms);
+[[nodiscard]] uint64_t task_timer_ms(uint64_t delay_ms);
 // Delays the task until the time has passed or the task is put again. `task` is null if this command puts it.
-void add_task_delay(const keyspace::View& view, uint64_t feature_level, const TaskName& name,
-                    const keyspace::KeyValue* task, uint64_t delay_ms, CommandBuilder& command);
+void add_task_delay(const TaskName& name, const keyspace::KeyValue* task, uint64_t delay_ms, CommandBuilder& command);
 // Erases the task's failures and its delay. TaskCleanup erases a stack trace that has lost its failure.
 void add_task_reset(const keyspace::View& view, const TaskName& name, CommandBuilder& command);
 // Erases the task's record of that kind, if it has one.
@@ -31,16 +29,15 @@ void add_record_erasure(const keyspace::View& view, std::string_view records, co
 // Erases the mark that makes a task unique, so that its name is not remembered as done.
 void add_unique_mark_erasure(const keyspace::View& view, const TaskName& name, CommandBuilder& command);
 // A task that an operator deletes is not done, so its name is free again. The leader erases its other records.
-void add_task_deletion(const keyspace::View& view, uint64_t feature_level, ByteView queue,
-                       const keyspace::KeyValue& task, CommandBuilder& command);
+void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
+                       CommandBuilder& command);
 // Remembers the name of a task that is done.
 void add_done_timer(const TaskName& name, uint64_t unique_for_ms, CommandBuilder& command);
 
 // Moves the task to the dead-letter queue. Returns false, and adds nothing, if the key there is a pool's item, a
 // group's member or a lock's claim. The caller must guard the task, and add the stack trace if that is kept.
-[[nodiscard]] bool add_dead_letter(const keyspace::View& view, uint64_t feature_level, ByteView queue,
-                                   const keyspace::KeyValue& task, const TaskRecord& last_failure,
-                                   CommandBuilder& command);
+[[nodiscard]] bool add_dead_letter(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
+                                   const TaskRecord& last_failure, CommandBuilder& command);
 
 enum class RetryResult : uint8_t {
   kRetried,

@@ -23,9 +23,6 @@ using enum keyspace::GrpcCode;
 
 constexpr Refusal kNotOwner{kFailedPrecondition, reason::kNotOwner,
                             "the session does not have the task under that token, or not any more"};
-constexpr Refusal kPostponeNotEnabled{kFailedPrecondition, reason::kNotYet,
-                                      "postponing a task needs feature level 10: upgrade all servers and, if the level "
-                                      "is held, run `conclave setting feature-level raise`"};
 // A task that the cluster's refusal failed waits at least this long, because no limit of attempts ends its retries.
 constexpr uint64_t kRefusedTaskDelayMsMin = 1000;
 constexpr uint64_t kFullQuotaTaskDelayMsMin = 5000;
@@ -60,7 +57,7 @@ bool has_output(const v1::SessionRequest& request) {
 
 void add_end_of_run(const SessionsBackend& backend, const TaskName& name, v1::LastRun::State end,
                     CommandBuilder& command) {
-  RunChanges runs(backend.view(), backend.feature_level());
+  RunChanges runs(backend.view());
   if (runs.on_end(name, end)) runs.add_to(command);
 }
 
@@ -102,9 +99,6 @@ Plan ConsumeOperation::plan(const OperationContext& context) {
   CommandBuilder command;
   if (consume.capacity() == 0) return command.erase_record(record_key);
   Refusal refusal;
-  const bool takes_turns = consume.take_turns() && backend_.feature_level() >= kJobsFeatureLevel;
-  if (!takes_turns && std::cmp_greater(consume.queues_size(), kQueuesPerConsumerMax)) refusal = kJobsNotEnabled;
-  if (backend_.feature_level() < kQueuesFeatureLevel) refusal = kQueuesNotEnabled;
   std::map<const keyspace::Namespace*, int64_t> added;
   for (const std::string& queue : consume.queues()) {
     const std::string key = queue_key(queue);
@@ -127,9 +121,9 @@ Plan ConsumeOperation::plan(const OperationContext& context) {
   }
   ConsumerRecord record{.capacity = consume.capacity(), .once = consume.once(), .worker = consume.worker()};
   record.queues.assign(consume.queues().begin(), consume.queues().end());
-  record.takes_turns = takes_turns;
+  record.takes_turns = consume.take_turns();
   if (record.worker.empty()) record.worker = fmt::format("{:x}", context.session.value());
-  if (context.request.has_take() && backend_.feature_level() >= kTimersFeatureLevel) {
+  if (context.request.has_take()) {
     const Duration left = context.wait_left.value_or(wait_timeout(context.request).value_or(Duration()));
     record.take_wait_ms =
         std::min(static_cast<uint64_t>(std::chrono::ceil<std::chrono::milliseconds>(left).count()), kTaskDelayMsMax);
@@ -204,8 +198,6 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
   // No name is both, and a search that misses is the slowest.
   if (!is_queue(view, queue) && is_pool(view, queue))
     return context.is_state_current ? Plan(kIsAPool) : Plan(NeedsReadRound{});
-  if (context.request.has_postpone() && backend_.feature_level() < kWorkersFeatureLevel)
-    return context.is_state_current ? Plan(kPostponeNotEnabled) : Plan(NeedsReadRound{});
   const std::string owner = ownership_key(queue, name);
   const ByteView key = ByteView(owner).substr(kOwnershipKeyPrefix.size());
   const std::optional<keyspace::KeyValue> task = view.get(key);
@@ -228,9 +220,6 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
   }
   if (!is_same) {
     REACHED(queue_task_put_again);
-    // A record of the older format would apply to the new put as well.
-    if (record != nullptr && backend_.feature_level() < kTimersFeatureLevel)
-      command.erase_record(task_record_key(queue, name));
   } else if (context.request.has_done()) {
     if (record != nullptr) {
       command.erase_record(task_record_key(queue, name));
@@ -257,8 +246,7 @@ void EndTaskOperation::add_completion(const v1::Done& done, const keyspace::KeyV
   command.erase(task.key);
   if (record_of_task(view, kHeadersRecordPrefix, name.queue, task) != nullptr)
     command.erase_record(record_key_of_task(kHeadersRecordPrefix, name));
-  if (settings.keep_result_ms() > 0 && is_owner && backend_.feature_level() >= kJobsFeatureLevel)
-    add_result_if_room(done, settings.keep_result_ms(), command);
+  if (settings.keep_result_ms() > 0 && is_owner) add_result_if_room(done, settings.keep_result_ms(), command);
   add_end_of_run(backend_, name, v1::LastRun::DONE, command);
   const keyspace::Record* const mark = record_of_task(view, kUniqueMarkPrefix, name);
   if (mark != nullptr) command.erase_record(unique_mark_key(name));
@@ -291,7 +279,6 @@ bool EndTaskOperation::admit_output(const TaskName& name, size_t bytes) const {
 void EndTaskOperation::add_postponement(const v1::Postpone& postpone, const keyspace::KeyValue& task,
                                         CommandBuilder& command) const {
   const keyspace::View& view = backend_.view();
-  const uint64_t level = backend_.feature_level();
   const TaskName name{.queue = postpone.queue(), .task = postpone.task()};
   const TaskRecord before = task_record(view, name.queue, task);
   REACHED(queue_task_postponed);
@@ -299,14 +286,12 @@ void EndTaskOperation::add_postponement(const v1::Postpone& postpone, const keys
   const TaskRecord record{
       .attempts = before.attempts, .error = before.error, .is_postponed = true, .stack_trace = before.stack_trace};
   command.put_record_with_revision(task_record_key(name.queue, name.task), encode_without_revision(record));
-  if (postpone.delay_ms() > 0)
-    add_task_delay(view, level, name, &task, task_timer_ms(level, postpone.delay_ms()), command);
+  if (postpone.delay_ms() > 0) add_task_delay(name, &task, task_timer_ms(postpone.delay_ms()), command);
 }
 
 void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::KeyValue& task, bool is_owner,
                                    CommandBuilder& command) const {
   const keyspace::View& view = backend_.view();
-  const uint64_t level = backend_.feature_level();
   const TaskName name{.queue = failed.queue(), .task = failed.task()};
   const v1::QueueSettings settings = queues_.settings_of(view, name.queue);
   // A command cannot say why it failed, so while the cluster refuses writes, that is taken for the reason.
@@ -318,10 +303,10 @@ void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::Key
   TaskRecord record{.attempts = task_record(view, name.queue, task).attempts + (is_own_fault ? 1 : 0),
                     .error = failed.error()};
   const std::string_view trace = cut_stack_trace(failed.stack_trace());
-  if (!trace.empty() && is_owner && level >= kJobsFeatureLevel)
+  if (!trace.empty() && is_owner)
     record.stack_trace = admit_output(name, trace.size()) ? StackTrace::kKept : StackTrace::kDropped;
   const bool is_last = is_own_fault && (failed.do_not_retry() || record.attempts >= attempts_max_of(settings));
-  const bool is_dead = is_last && add_dead_letter(view, level, name.queue, task, record, command);
+  const bool is_dead = is_last && add_dead_letter(view, name.queue, task, record, command);
   if (record.stack_trace == StackTrace::kKept) {
     const std::string queue = is_dead ? dead_letter_queue_name(name.queue) : failed.queue();
     add_stack_trace({.queue = queue, .task = name.task}, trace, command);
@@ -338,8 +323,8 @@ void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::Key
   // The name of the dead letter belongs to something else. The task stays rather than being lost.
   if (is_last) delay_ms = std::max(retry_delay_ms_of(settings, UINT32_MAX, seed), kFullQuotaTaskDelayMsMin);
   add_task_reset(view, name, command);
-  add_task_record(level, name.queue, task, record, command);
-  if (delay_ms > 0) add_task_delay(view, level, name, &task, task_timer_ms(level, delay_ms), command);
+  add_task_record(name.queue, task, record, command);
+  if (delay_ms > 0) add_task_delay(name, &task, task_timer_ms(delay_ms), command);
 }
 
 Outcome EndTaskOperation::on_applied(const OperationContext& context, bool) {

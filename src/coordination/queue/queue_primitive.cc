@@ -46,7 +46,7 @@ void QueuePrimitive::on_applied(Instant now, const keyspace::Applied& applied) {
   }
   queues_.record_revision_time(now, view.revision());
   follow_events(now, applied);
-  queues_.after_entry(view, backend_.feature_level(), options_.pool_keys_per_turn);
+  queues_.after_entry(view, options_.pool_keys_per_turn);
   // A Take whose registration has gone without a task registers again.
   for (const keyspace::RecordChange& change : applied.effects.records) {
     const std::optional<LeaseId> lease = change.deleted ? parse_consumer_record_key(change.key) : std::nullopt;
@@ -70,7 +70,7 @@ void QueuePrimitive::follow_events(Instant now, const keyspace::Applied& applied
 
 std::optional<Proposal> QueuePrimitive::next_proposal(Instant now) {
   if (review_.is_running()) return std::nullopt;
-  std::optional<Queues::Decision> decision = queues_.next_proposal(now, backend_.view(), backend_.feature_level());
+  std::optional<Queues::Decision> decision = queues_.next_proposal(now, backend_.view());
   if (!decision) return std::nullopt;
   return Proposal{.command = std::move(decision->command),
                   .on_finished = [this, number = decision->number](Instant at, ProposalOutcome outcome) {

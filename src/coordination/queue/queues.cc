@@ -185,12 +185,9 @@ void Queues::refresh_consumer(Instant now, const keyspace::View& view, LeaseId l
   }
 }
 
-void Queues::after_entry(const keyspace::View& view, uint64_t feature_level, size_t keys_max) {
+void Queues::after_entry(const keyspace::View& view, size_t keys_max) {
   for (const auto& [lease, losses] : losses_in_entry_) {
-    for (TaskLoss* const loss : losses) {
-      loss->tasks = static_cast<uint32_t>(losses.size());
-      loss->has_counter = feature_level >= kWorkersFeatureLevel;
-    }
+    for (TaskLoss* const loss : losses) loss->tasks = static_cast<uint32_t>(losses.size());
   }
   losses_in_entry_.clear();
   has_skipped_events_ = false;
@@ -398,9 +395,8 @@ void Queues::count_outcome(const keyspace::View& view, QueueMap::value_type& ent
   const bool is_over = !task || task->mod > running.token;
   bool has_failed = is_over && running.is_buried;
   if (!is_over && written_at(view, task_record_key(entry.first, name)) > running.seen_at && view.lease(running.lease)) {
-    // A server of release 0.5 charges no attempt for the failure of a worker that is set aside.
     const TaskRecord record = task_record(view, entry.first, *task);
-    has_failed = !record.is_postponed && (record.attempts > running.attempts || failures.is_set_aside(worker));
+    has_failed = !record.is_postponed && record.attempts > running.attempts;
   }
   if (has_failed) {
     failures.on_failure(changed_at_, worker, name);

@@ -70,7 +70,7 @@ class Queues {
   void on_outage(Instant now) { consumers_.on_outage(now); }
   [[nodiscard]] bool has_work() const { return !pending_changes_.empty() || is_loading() || !garbage_.empty(); }
   // Processes the queued changes after an entry. A backlog of more than `keys_max` is left to work().
-  void after_entry(const keyspace::View& view, uint64_t feature_level, size_t keys_max);
+  void after_entry(const keyspace::View& view, size_t keys_max);
   // Processes up to `keys_max` keys that have changed or have not been loaded yet.
   void work(Instant now, const keyspace::View& view, size_t keys_max);
   // Returns the settings in the view, which are parsed only if the index does not have them.
@@ -84,7 +84,7 @@ class Queues {
     std::string command;
   };
   // Returns the next command to propose, if this server is the leader and its previous command has completed.
-  [[nodiscard]] std::optional<Decision> next_proposal(Instant now, const keyspace::View& view, uint64_t feature_level);
+  [[nodiscard]] std::optional<Decision> next_proposal(Instant now, const keyspace::View& view);
   void on_proposal_finished(Instant now, uint64_t number, ProposalOutcome outcome);
   [[nodiscard]] Instant next_deadline() const;
   void tick(Instant now) { pacer_.tick(now); }
@@ -233,8 +233,7 @@ class Queues {
     return leader_term_ != Term() && knows_all_owners_ && pacer_.may_propose() && pending_changes_.empty();
   }
   [[nodiscard]] std::optional<std::string> drop_abandoned_takes(Instant now) const;
-  [[nodiscard]] std::optional<std::string> build_assignments(Instant now, const keyspace::View& view,
-                                                             uint64_t feature_level);
+  [[nodiscard]] std::optional<std::string> build_assignments(Instant now, const keyspace::View& view);
   void clean_up_owners(Command& out);
   // Returns whether it has added anything to the command.
   [[nodiscard]] bool record_streaks(Command& out);

@@ -250,8 +250,6 @@ TEST_F(QueuesTest, BadRequestsAreRefused) {
   EXPECT_EQ(done(1, "a", 0), "1#5 error INVALID_REQUEST");
   apply(CommandBuilder().put(pool_key("p"), "{}", {}).build());
   EXPECT_EQ(consume(1, 1, {"p"}), "1#6 error IS_A_POOL");
-  backend_.level = kQueuesFeatureLevel - 1;
-  EXPECT_EQ(consume(1, 1), "1#7 error NOT_YET");
 }
 
 TEST(QueueRecords, AreReadAsTheyWereWritten) {

@@ -124,7 +124,7 @@ class CancelTaskCall final : public TaskCall<v1::CancelTask> {
     const std::string owner = ownership_key(found->queue, request().task());
     CommandBuilder command;
     command.if_mod_revision(found->key.key, found->key.mod).if_create_revision(owner, Revision(description.token()));
-    add_task_deletion(view(), host().feature_level(), found->queue, found->key, command);
+    add_task_deletion(view(), found->queue, found->key, command);
     write_command(command.build());
   }
   void done() override { answer(cancelled_.SerializeAsString()); }

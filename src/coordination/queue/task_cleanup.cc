@@ -84,13 +84,8 @@ void TaskCleanup::on_record(const keyspace::RecordChange& change) {
   }
 }
 
-// Reaching feature level 6 needs another sweep, which rewrites the records of the older format.
-bool TaskCleanup::is_sweeping() const {
-  return !sweeps_.empty() || sweeps_with_timers_ != (backend_.feature_level() >= kTimersFeatureLevel);
-}
-
 bool TaskCleanup::has_work() const {
-  return !tasks_to_check_.empty() || !queues_with_fewer_records_.empty() || is_sweeping() || has_decisions();
+  return !tasks_to_check_.empty() || !queues_with_fewer_records_.empty() || !sweeps_.empty() || has_decisions();
 }
 
 void TaskCleanup::work(Instant /*now*/) {
@@ -103,12 +98,10 @@ void TaskCleanup::work(Instant /*now*/) {
     check({.queue = tasks_to_check_.front().first, .task = tasks_to_check_.front().second});
     tasks_to_check_.pop_front();
   }
-  if (checks_left > 0 && is_sweeping()) sweep(checks_left);
+  if (checks_left > 0 && !sweeps_.empty()) sweep(checks_left);
 }
 
 void TaskCleanup::sweep(size_t records_max) {
-  const bool has_timers = backend_.feature_level() >= kTimersFeatureLevel;
-  if (has_timers != std::exchange(sweeps_with_timers_, has_timers)) rebuild();
   const std::string& prefix = sweeps_.begin()->first;
   std::string& next_key = sweeps_.begin()->second;
   const std::string_view kind =
@@ -151,8 +144,8 @@ bool TaskCleanup::add_cleanup(const TaskName& name, CommandBuilder& command) con
     if (record == nullptr) continue;
     if (task && kind == kTaskRecordPrefix) {
       const std::optional<TaskRecord> failures = find_task_record(view, name.queue, *task);
-      if (failures && (failures->as_of != Revision() || backend_.feature_level() < kTimersFeatureLevel)) continue;
-      if (failures) add_task_record(backend_.feature_level(), name.queue, *task, *failures, command);
+      if (failures && failures->as_of != Revision()) continue;
+      if (failures) add_task_record(name.queue, *task, *failures, command);
       if (!failures) command.erase_record(key);
     } else if (still_applies(view, kind, name, record->value, task)) {
       continue;

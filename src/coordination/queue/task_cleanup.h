@@ -42,7 +42,6 @@ class TaskCleanup final : public Primitive {
   using Name = std::pair<std::string, std::string>;  // the queue and the task
 
   [[nodiscard]] bool has_decisions() const { return is_leader_ && pacer_.may_propose() && !tasks_to_clean_.empty(); }
-  [[nodiscard]] bool is_sweeping() const;
   void on_record(const keyspace::RecordChange& change);
   void sweep(size_t records_max);
   void check(const TaskName& name);
@@ -60,7 +59,6 @@ class TaskCleanup final : public Primitive {
 
   // A sweep checks all records with a prefix. This has the key at which each goes on, by its prefix.
   std::map<std::string, std::string> sweeps_;
-  bool sweeps_with_timers_ = false;  // the cluster had feature level 6 when the sweep began
 
   bool is_leader_ = false;
   DecisionPacer pacer_;

@@ -9,7 +9,6 @@ namespace {
 
 class QueueTurnsTest : public QueuesTest {
  protected:
-  QueueTurnsTest() { backend_.level = kJobsFeatureLevel; }
   std::string consume_in_turns(int64_t session, uint32_t capacity, const std::vector<std::string>& queues) {
     v1::SessionRequest request = operation_of(session);
     request.mutable_consume()->mutable_queues()->Assign(queues.begin(), queues.end());
@@ -73,17 +72,6 @@ TEST_F(QueueTurnsTest, AThousandQueuesAreServedAlsoAfterARestart) {
   fill("job5", 1);
   EXPECT_EQ(finish_one(1), "job999");
   EXPECT_EQ(finish_one(1), "job5");
-}
-
-TEST_F(QueueTurnsTest, BelowTheirLevelTheQueuesHavePriorities) {
-  backend_.level = kJobsFeatureLevel - 1;
-  EXPECT_TRUE(consume_in_turns(1, 1, many_queues(33)).contains("NOT_YET"));
-  fill("a", 2);
-  fill("b", 2);
-  consume_in_turns(1, 1, {"b", "a"});
-  std::string served;
-  for (int i = 0; i < 4; ++i) served += finish_one(1);
-  EXPECT_EQ(served, "bbaa");
 }
 
 }  // namespace

@@ -33,11 +33,6 @@ int64_t schedule_time_of(int64_t wall_ms) {
   return std::clamp<int64_t>(wall_ms / 1000, 0, calendar::kEndOfTime);
 }
 
-bool needs_runs_level(const ScheduleDefinition& definition) {
-  const auto recurrence = calendar::Recurrence::parse(definition.expression, calendar::kUtc);
-  return definition.start_within_ms != 0 || (recurrence && recurrence->has_last_day());
-}
-
 int64_t settled_under(const calendar::Recurrence& recurrence, const ScheduleProgress& progress) {
   if (progress.tracking.settled_local == 0 || !recurrence.is_fixed_time()) return progress.settled_until;
   return std::max(progress.settled_until, recurrence.zone().occurrence_of(progress.tracking.settled_local).first);
@@ -141,9 +136,8 @@ void add_scheduled_task(const ScheduleDefinition& definition, const std::string&
   progress.tracking.last_end = v1::LastRun::DONE;
 }
 
-void add_schedule_progress(uint64_t feature_level, ByteView name, LogIndex written_at, ScheduleProgress progress,
+void add_schedule_progress(ByteView name, LogIndex written_at, const ScheduleProgress& progress,
                            CommandBuilder& command) {
-  if (feature_level < kRunsFeatureLevel) progress.tracking = {};
   const std::string key = schedule_record_key(name);
   command.if_record_written_at(key, written_at);
   command.put_record(key, encode(progress), {});

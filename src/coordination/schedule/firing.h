@@ -15,7 +15,6 @@ namespace conclave::coordination {
 // Returns a reading of a wall clock in seconds, within the range that the records can hold.
 [[nodiscard]] int64_t schedule_time_of(int64_t wall_ms);
 
-[[nodiscard]] bool needs_runs_level(const ScheduleDefinition& definition);
 // Returns the instant up to which the runs are settled by these rules of the zone, which may differ from the last
 // leader's.
 [[nodiscard]] int64_t settled_under(const calendar::Recurrence& recurrence, const ScheduleProgress& progress);
@@ -52,7 +51,7 @@ bool add_schedule_queue(const keyspace::View& view, const std::string& queue, Co
 void add_scheduled_task(const ScheduleDefinition& definition, const std::string& key, ScheduleProgress& progress,
                         CommandBuilder& command);
 // Writes the progress, and requires that the schedule is still as it was read. `written_at` is zero for a new one.
-void add_schedule_progress(uint64_t feature_level, ByteView name, LogIndex written_at, ScheduleProgress progress,
+void add_schedule_progress(ByteView name, LogIndex written_at, const ScheduleProgress& progress,
                            CommandBuilder& command);
 
 }  // namespace conclave::coordination

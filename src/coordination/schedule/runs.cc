@@ -139,7 +139,7 @@ void RunChanges::on_start(const TaskName& task) {
 }
 
 bool RunChanges::on_end(const TaskName& task, v1::LastRun::State end) {
-  const Run run = feature_level_ < kRunsFeatureLevel ? Run() : find(task);
+  const Run run = find(task);
   if (run.schedule == nullptr || is_in_closed_namespace(view_, run.name.schedule)) return false;
   RunTracking& tracking = run.schedule->stored.progress.tracking;
   const RunTracking before = tracking;
@@ -160,8 +160,7 @@ void RunChanges::on_deleted_under_worker(const TaskName& task) {
 
 void RunChanges::add_to(CommandBuilder& command) const {
   for (const auto& [name, schedule] : schedules_) {
-    if (schedule.is_changed)
-      add_schedule_progress(feature_level_, name, schedule.stored.written_at, schedule.stored.progress, command);
+    if (schedule.is_changed) add_schedule_progress(name, schedule.stored.written_at, schedule.stored.progress, command);
   }
 }
 

@@ -33,7 +33,7 @@ void remember_earlier_queues(const keyspace::View& view, ByteView name, const St
 // ignored.
 class RunChanges {
  public:
-  RunChanges(const keyspace::View& view, uint64_t feature_level) : view_(view), feature_level_(feature_level) {}
+  explicit RunChanges(const keyspace::View& view) : view_(view) {}
 
   // `now` is in Unix seconds, and unset if the leader cannot trust its clock.
   [[nodiscard]] bool may_start(const TaskName& task, std::optional<int64_t> now);
@@ -59,7 +59,6 @@ class RunChanges {
   [[nodiscard]] Run find(const TaskName& task);
 
   const keyspace::View& view_;
-  uint64_t feature_level_;
   std::map<std::string, Schedule> schedules_;
 };
 

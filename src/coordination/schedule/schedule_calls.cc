@@ -22,17 +22,9 @@ namespace {
 
 using keyspace::GrpcCode;
 
-constexpr Refusal kSchedulesNotEnabled{GrpcCode::kFailedPrecondition, reason::kNotYet,
-                                       "schedules need feature level 8: upgrade all servers and, if the level is "
-                                       "held, run `conclave setting feature-level raise`"};
-constexpr Refusal kRunsNotEnabled{GrpcCode::kFailedPrecondition, reason::kNotYet,
-                                  "L and a limit on the start of a run need feature level 9: upgrade all servers and, "
-                                  "if the level is held, run `conclave setting feature-level raise`"};
 constexpr Refusal kTooManySchedules{GrpcCode::kResourceExhausted, reason::kTooManySchedules,
                                     "the namespace has reached its limit of schedules: remove unused ones with "
                                     "`conclave schedule delete`"};
-// A new cluster reaches the feature level within moments, so a call polls for it.
-constexpr int kScheduleLevelPollsMax = 20;
 constexpr Duration kSchedulePollInterval = std::chrono::milliseconds(50);
 // A change of the times waits this long for a run that is due, which the leader settles within moments unless it
 // cannot.
@@ -150,18 +142,11 @@ class ScheduleCall : public ReadModifyWriteCall {
     read();
   }
   bool run_step(uint32_t& /*units*/) final {
-    if (host().feature_level() >= kSchedulesFeatureLevel) {
-      act(find_schedule(view(), name()));
-    } else if (++level_polls_ <= kScheduleLevelPollsMax) {
-      host().set_timer(host().now() + kSchedulePollInterval);
-    } else {
-      refuse(kSchedulesNotEnabled);
-    }
+    act(find_schedule(view(), name()));
     return true;
   }
 
   Request request_;
-  int level_polls_ = 0;
 };
 
 // The base of Create and Update.
@@ -177,8 +162,6 @@ class ScheduleChangeCall : public ScheduleCall<Request> {
   }
   [[nodiscard]] bool check_definition(const ScheduleDefinition& definition) {
     const std::string fault = fault_of_definition(definition, this->wall_seconds());
-    if (fault.empty() && this->host().feature_level() < kRunsFeatureLevel && needs_runs_level(definition))
-      return this->refuse(kRunsNotEnabled);
     return this->check(fault.empty(), fault) && this->check_caller_may_put(definition.queue);
   }
   void store(const std::optional<StoredSchedule>& before, StoredSchedule wanted) {
@@ -205,7 +188,7 @@ class ScheduleChangeCall : public ScheduleCall<Request> {
       add_schedule_queue(this->view(), definition.queue, command);
     }
     command.put(schedule_key(this->name()), encode(definition), {});
-    add_schedule_progress(this->host().feature_level(), this->name(), wanted.written_at, wanted.progress, command);
+    add_schedule_progress(this->name(), wanted.written_at, wanted.progress, command);
     this->write_command(command.build());
   }
 
@@ -332,7 +315,7 @@ class RunScheduleCall final : public ScheduleCall<v1::RunSchedule> {
     CommandBuilder command;
     add_schedule_queue(view(), definition.queue, command);
     add_scheduled_task(definition, item_key(run_.queue(), run_.task()), progress, command);
-    add_schedule_progress(host().feature_level(), name(), written_at, progress, command);
+    add_schedule_progress(name(), written_at, progress, command);
     write_command(command.build());
   }
   void done() override { answer(run_.SerializeAsString()); }

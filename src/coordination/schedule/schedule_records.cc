@@ -14,7 +14,7 @@ namespace conclave::coordination {
 namespace {
 
 constexpr uint8_t kFormatVersion = 1;
-// It adds the fields of kRunsFeatureLevel, and is written only if one of them is set.
+// It adds the fields of feature level 9, and is written only if one of them is set.
 constexpr uint8_t kTrackingVersion = 2;
 constexpr size_t kFirstSkipCauseCount = v1::SkippedRuns::NOT_STARTED;
 static_assert(kSkipCauseCount == kFirstSkipCauseCount + 1);

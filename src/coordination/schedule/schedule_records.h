@@ -16,7 +16,6 @@
 #include <vector>
 
 #include "base/bytes.h"
-#include "base/feature_levels.h"
 #include "base/types.h"
 #include "conclave/v1/schedule.pb.h"
 #include "keyspace/interface.h"
@@ -44,11 +43,11 @@ struct ScheduleDefinition {
   bool is_paused = false;
   // A name and not an id, because it must mean the same user after a move to another cluster.
   std::string creator;
-  uint64_t start_within_ms = 0;  // needs kRunsFeatureLevel; zero means no limit
+  uint64_t start_within_ms = 0;  // zero means no limit
   friend bool operator==(const ScheduleDefinition&, const ScheduleDefinition&) = default;
 };
 
-// The part of the progress that needs kRunsFeatureLevel.
+// The part of the progress that feature level 9 has added.
 struct RunTracking {
   // What the zone's clocks showed at the last fixed time that was settled. A leader with other rules goes on from
   // there.

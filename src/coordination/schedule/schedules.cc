@@ -259,7 +259,7 @@ void Schedules::add_step(Entries::value_type& entry, Batch& batch) {
                                  ? Settlement()
                                  : settle(*recurrence, definition.late_max_ms, changed_ms, batch.wall_ms, progress);
   if (settled.due) add_run(name, *settled.due, *schedule, batch);
-  add_schedule_progress(backend_.feature_level(), name, schedule->written_at, progress, batch.command);
+  add_schedule_progress(name, schedule->written_at, progress, batch.command);
   ++batch.steps;
   batch.bytes += 2 * name.size() + 3 * progress.last_task.size();
   batch.days += settled.days;

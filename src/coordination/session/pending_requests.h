@@ -21,7 +21,6 @@ struct RequestResult {
   } kind = Kind::kUnknown;
   const keyspace::Reply* reply = nullptr;
   keyspace::ErrorId reason{};
-  int64_t left_ms = 0;  // the answer to SessionsBackend::lease_ttl()
 };
 
 class PendingRequests {

@@ -37,7 +37,6 @@ class FakeBackend : public SessionsBackend {
   // ---- SessionsBackend ----
   const keyspace::View& view() const override { return view_; }
   bool is_readable() const override { return true; }
-  uint64_t feature_level() const override { return level; }
   void write(BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) override {
     if (refuses_writes) {
       refused_writes_.push_back(request_id);
@@ -49,7 +48,6 @@ class FakeBackend : public SessionsBackend {
   void keep_alive(BackendRequestId request_id, std::vector<LeaseId> leases) override {
     keep_alives_.emplace_back(request_id, std::move(leases));
   }
-  void lease_ttl(BackendRequestId request_id, LeaseId lease) override { ttl_queries_.emplace_back(request_id, lease); }
   bool is_stopping() const override { return stops; }
   bool is_quota_full(ByteView) const override { return has_full_quota; }
   std::string hash_of(ByteView secret) const override {
@@ -104,13 +102,6 @@ class FakeBackend : public SessionsBackend {
         ttl_ms.push_back(keyspace_.lease(lease) ? keyspace_.lease(lease)->ttl_ms : 0);
       }
       coordinator_.on_keep_alive_done(request_id, ttl_ms);
-      return true;
-    }
-    if (!ttl_queries_.empty()) {
-      const auto [request_id, lease] = ttl_queries_.front();
-      ttl_queries_.pop_front();
-      const auto found = keyspace_.lease(lease);
-      coordinator_.on_lease_ttl(now, request_id, found ? found->ttl_ms - lease_age_ms : 0);
       return true;
     }
     if (coordinator_.has_work()) {
@@ -195,13 +186,12 @@ class FakeBackend : public SessionsBackend {
   }
   // Like expire(), but held locks stay taken for their lock delays, as in node/leases/lease_manager.cc.
   void expire_with_lock_delay(int64_t lease) {
-    const std::optional<std::string> body = encode_expiry_with_lock_delay(view_, LeaseId(lease), level);
+    const std::optional<std::string> body = encode_expiry_with_lock_delay(view_, LeaseId(lease));
     if (!body) return expire(lease);
     apply({.kind = keyspace::CommandKind::kInternal, .term = Term(term), .lease = LeaseId(lease)}, *body);
   }
   // Writes the record of the highest feature level, as the first leader of a cluster does.
   void enable_all_features() {
-    level = kFeatureLevelMax;
     const std::string value(1, static_cast<char>(kFeatureLevelMax));
     apply({.kind = keyspace::CommandKind::kInternal},
           CommandBuilder().put_record(keyspace::kFeatureLevelRecordKey, value, {}).build());
@@ -230,8 +220,6 @@ class FakeBackend : public SessionsBackend {
   bool refuses_writes = false;
   bool stops = false;
   bool has_full_quota = false;
-  int64_t lease_age_ms = 0;  // how much of its TTL each lease has used up
-  uint64_t level = 6;        // the cluster's feature level
   std::map<StreamId, std::deque<v1::SessionResponse>> sent;
   // Sees each entry before the coordinator does.
   std::function<void(const std::string& body, const keyspace::Applied& applied)> on_applied;
@@ -259,7 +247,6 @@ class FakeBackend : public SessionsBackend {
   std::deque<BackendRequestId> refused_writes_;
   std::deque<BackendRequestId> reads_;
   std::deque<std::pair<BackendRequestId, std::vector<LeaseId>>> keep_alives_;
-  std::deque<std::pair<BackendRequestId, LeaseId>> ttl_queries_;
   Coordinator coordinator_;
   StreamId last_stream_id_ = 0;
 };

@@ -42,7 +42,6 @@ class OperatorCall final : public InspectionHost {
   // ---- InspectionHost ----
   Instant now() override { return backend_.now; }
   const keyspace::Keyspace& keyspace() override { return backend_.keyspace(); }
-  uint64_t feature_level() override { return backend_.feature_level(); }
   keyspace::ClusterHistory cluster() override { return {.id = 1}; }
   const Pools& pools() override { return backend_.coordinator().pools(); }
   const Queues& queues() override { return backend_.coordinator().queues(); }
@@ -70,7 +69,7 @@ class OperatorCall final : public InspectionHost {
   void request_lease_ttl(LeaseId lease) override {
     next_ = [this, lease] {
       const std::optional<keyspace::LeaseInfo> found = backend_.view().lease(lease);
-      call_->on_lease_ttl(found ? found->ttl_ms - backend_.lease_age_ms : 0);
+      call_->on_lease_ttl(found ? found->ttl_ms : 0);
     };
   }
   void set_timer(Instant at) override { deadline_ = at; }

@@ -42,7 +42,7 @@ void AwayMarks::on_attached(SessionId session) {
 
 void AwayMarks::on_stream_closed(StreamId stream) {
   const StreamRegistry::Stream* const closing = registry_.find(stream);
-  if (closing == nullptr || closing->is_unary_call || backend_.feature_level() < kWorkersFeatureLevel) return;
+  if (closing == nullptr || closing->is_unary_call) return;
   just_closed_.insert(just_closed_.end(), closing->sessions.begin(), closing->sessions.end());
 }
 

@@ -25,12 +25,6 @@ inline constexpr uint32_t kItemWeightMax = 1'000'000;
 inline constexpr uint32_t kMovesPerMinuteMax = 100'000;
 inline constexpr std::string_view kWeightRecordPrefix = "weight/";
 inline constexpr std::string_view kBalanceRecordPrefix = "balance/";
-inline constexpr Refusal kBalanceNotEnabled{
-    .code = keyspace::GrpcCode::kFailedPrecondition,
-    .reason = reason::kNotYet,
-    .message =
-        "the weights of items and the pace of a pool need feature level 9: upgrade all servers and, if the level is "
-        "held, run `conclave setting feature-level raise`"};
 
 struct WeightRecord {
   uint32_t weight = 1;

@@ -6,7 +6,6 @@
 
 #include <google/protobuf/util/message_differencer.h>
 
-#include "base/feature_levels.h"
 #include "coordination/common/recipe.h"
 #include "coordination/work/pool_records.h"
 
@@ -85,9 +84,9 @@ std::optional<Declaration> last_declaration(const keyspace::View& view, ByteView
   return record != nullptr && decode(record->value, last) ? std::optional(last) : std::nullopt;
 }
 
-DeclarationPlan plan_declaration(const keyspace::View& view, uint64_t feature_level, ByteView name,
-                                 const v1::Declarer& declarer, const google::protobuf::Message* present,
-                                 google::protobuf::Message& settings, CommandBuilder& command) {
+DeclarationPlan plan_declaration(const keyspace::View& view, ByteView name, const v1::Declarer& declarer,
+                                 const google::protobuf::Message* present, google::protobuf::Message& settings,
+                                 CommandBuilder& command) {
   using enum DeclarationPlan::Write;
   settings.DiscardUnknownFields();
   Declaration next{.session = SessionId(static_cast<uint64_t>(declarer.session())),
@@ -100,7 +99,7 @@ DeclarationPlan plan_declaration(const keyspace::View& view, uint64_t feature_le
   if (last && next.settings.empty()) {
     // A service that names no settings must not make those of another look new.
     next = *last;
-    const bool may_be_rollback = !next.settings.empty() && feature_level >= kJobsFeatureLevel;
+    const bool may_be_rollback = !next.settings.empty();
     if (may_be_rollback && view.session(next.session) == nullptr) next.session = SessionId();
     if (may_be_rollback && !next.after_rollback) next.after_rollback = next.settings;
   } else if (last && next.settings == last->settings &&

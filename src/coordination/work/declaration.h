@@ -19,15 +19,12 @@
 namespace conclave::coordination {
 
 inline constexpr std::string_view kDeclaredRecordPrefix = "declared/";
-inline constexpr Refusal kDeclarationsNotEnabled{keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
-                                                 "declarations need feature level 11: upgrade all servers and, if the "
-                                                 "level is held, run `conclave setting feature-level raise`"};
 
 struct Declaration {
   SessionId session;     // zero once a service without settings has started after its end
   std::string settings;  // a serialised QueueSettings, or an UpdatePool without its name
   // Set once a service that names no settings has started, which may be a rollback. It has those of `settings` that no
-  // operator has changed since the declarer ended, and the others count as new. This needs feature level 12.
+  // operator has changed since the declarer ended, and the others count as new.
   std::optional<std::string> after_rollback{};
   friend bool operator==(const Declaration&, const Declaration&) = default;
 };
@@ -44,8 +41,8 @@ struct DeclarationPlan {
 };
 // If the declaration changes something, this adds the new record to `command`, and leaves in `settings` only those that
 // are to be applied. `present` is of the same type, or null if the name does not exist yet.
-[[nodiscard]] DeclarationPlan plan_declaration(const keyspace::View& view, uint64_t feature_level, ByteView name,
-                                               const v1::Declarer& declarer, const google::protobuf::Message* present,
+[[nodiscard]] DeclarationPlan plan_declaration(const keyspace::View& view, ByteView name, const v1::Declarer& declarer,
+                                               const google::protobuf::Message* present,
                                                google::protobuf::Message& settings, CommandBuilder& command);
 // Call this for an operator's change. If it follows a rollback, code that names those settings again will take effect.
 void add_change_after_rollback(const keyspace::View& view, ByteView name, bool has_workers,

@@ -19,7 +19,6 @@
 #include <string_view>
 
 #include "base/bytes.h"
-#include "base/feature_levels.h"
 #include "base/key_strings.h"
 #include "base/time.h"
 #include "base/types.h"

@@ -25,7 +25,6 @@
 #include <vector>
 
 #include "base/bytes.h"
-#include "base/feature_levels.h"
 #include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/queue.pb.h"
@@ -109,8 +108,8 @@ struct TaskRecord {
   Revision as_of;
   uint32_t runs_among_max = 0;  // set if the task was lost together with others (blame.h)
   // These two need feature level 10.
-  uint32_t shared_loss_count = 0;  // those that raised no suspicion (blame.h)
-  bool is_postponed = false;       // its last run ended with Postpone
+  uint32_t shared_loss_count = 0;              // those that raised no suspicion (blame.h)
+  bool is_postponed = false;                   // its last run ended with Postpone
   StackTrace stack_trace = StackTrace::kNone;  // that of `error`; the others need feature level 12
   friend bool operator==(const TaskRecord&, const TaskRecord&) = default;
 };

@@ -5,16 +5,6 @@
 
 namespace conclave::coordination {
 
-inline constexpr Refusal kQueuesNotEnabled{keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
-                                           "queues need feature level 4: upgrade all servers and, if the level is "
-                                           "held, run `conclave setting feature-level raise`"};
-inline constexpr Refusal kQueueControlsNotEnabled{keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
-                                                  "this needs feature level 6: upgrade all servers and, if the level "
-                                                  "is held, run `conclave setting feature-level raise`"};
-inline constexpr Refusal kJobsNotEnabled{keyspace::GrpcCode::kFailedPrecondition, reason::kNotYet,
-                                         "headers, results and workers of more than 32 queues need feature level 12: "
-                                         "upgrade all servers and, if the level is held, run `conclave setting "
-                                         "feature-level raise`"};
 inline constexpr Refusal kIsAPool{keyspace::GrpcCode::kFailedPrecondition, reason::kIsAPool,
                                   "a pool has that name, so its keys are items and not tasks"};
 inline constexpr Refusal kKeyIsNoTask{keyspace::GrpcCode::kFailedPrecondition, reason::kNameTaken,

@@ -13,7 +13,6 @@
 #include <string>
 
 #include "base/bytes.h"
-#include "base/feature_levels.h"
 #include "base/types.h"
 #include "keyspace/tables/namespaces.h"
 

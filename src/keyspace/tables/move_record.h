@@ -4,7 +4,6 @@
 
 #include <cstdint>
 
-#include "base/feature_levels.h"
 #include "base/types.h"
 
 namespace conclave::keyspace {

@@ -15,7 +15,6 @@
 #include <vector>
 
 #include "base/bytes.h"
-#include "base/feature_levels.h"
 #include "base/key_layout.h"
 #include "base/types.h"
 #include "keyspace/tables/move_record.h"

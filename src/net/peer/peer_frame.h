@@ -44,8 +44,6 @@ enum class PeerStanding : uint8_t {
   kStranger = 1,  // It has a leader, and no member with the refused server's id or name.
   kMember = 2,    // It has a leader, and such a member.
 };
-// A build that does not know this feature level would reject an answer with a standing.
-inline constexpr uint16_t kLevelThatKnowsStanding = 8;
 
 struct PeerHello {
   bool is_answer = false;

@@ -263,8 +263,7 @@ void PeerReader::handle_hello(const PeerHello& hello) {
   const PeerVerdict verdict = links_.check_hello(hello, *this);
   const bool is_misaddressed = verdict == PeerVerdict::kWrongCluster || verdict == PeerVerdict::kWrongReceiver ||
                                verdict == PeerVerdict::kUnknownMember;
-  const bool tells_standing =
-      is_misaddressed && links_.options().standing_of && hello.features.highest >= kLevelThatKnowsStanding;
+  const bool tells_standing = is_misaddressed && links_.options().standing_of;
   const PeerStanding standing = tells_standing ? links_.options().standing_of(hello.member) : PeerStanding::kUnknown;
   if (!answer(verdict, hello.member, standing) || verdict != PeerVerdict::kAccepted) {
     // Shut down cleanly, so that the peer receives the refusal.

@@ -1,6 +1,10 @@
-// Feature levels define which commands, records and fields may appear in the log and in snapshots. A build supports
-// levels 1 to kFeatureLevelMax. The cluster's level is a system record, which the leader raises once every member
-// supports a higher level. A feature is not used before then, so two builds never apply an entry differently.
+// Feature levels define which commands, records and fields may appear in the log and in snapshots. A build reads all
+// levels up to kFeatureLevelMax, and works at those from kFeatureLevelMin on. The cluster's level is a system record,
+// which the leader raises once every member supports a higher level. A feature is not used before then, so two builds
+// never apply an entry differently.
+//
+// Below kFeatureLevelMin, the leader raises the level at once, and nothing else is proposed until that is applied. New
+// clusters begin in this way too.
 //
 // The level never decreases, and a server exits if it does not support the cluster's level. To keep a downgrade
 // possible, an operator can hold the level (settings.h).

@@ -178,8 +178,7 @@ void fields(const FieldReader& io, LeaderEligibility& frame) {
   io.flag(is_stopping);
   if (!io.reader.finished()) io.u8(lacks_snapshot_room, true, true);
   if (is_full) {
-    // A full server of 0.6 sets all three flags while it shuts down.
-    frame.condition.storage = is_stopping && !lacks_snapshot_room ? StorageState::kFilesLost : StorageState::kLogFull;
+    frame.condition.storage = is_stopping ? StorageState::kFilesLost : StorageState::kLogFull;
   } else {
     frame.condition = {lacks_snapshot_room ? StorageState::kNoSnapshotRoom : StorageState::kOk, is_stopping};
   }

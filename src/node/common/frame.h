@@ -59,7 +59,7 @@ struct ForwardReply {
   BootNumber boot;    // the requester's boot
   uint64_t next = 0;  // the sequence number that the leader expects; all lower ones were accepted or refused
   // The range of commands refused due to overload or a full disk. The leader will never accept these numbers.
-  // If it is empty, it starts at the request's `first`, or at zero if the leader is of release 0.4 or older.
+  // If it is empty, it starts at the request's `first`.
   uint64_t first_refused_sequence = 0;
   uint64_t refused_count = 0;
   bool no_space = false;  // true if the reason is a full disk
@@ -209,7 +209,7 @@ struct LeaderAppliedIndex {
 // Announces whether the sender is fit to lead. It is sent to all members on a change, on a new link and periodically.
 struct LeaderEligibility {
   static constexpr FrameKind kKind = FrameKind::kLeaderEligibility;
-  // kLow arrives as kOk. Builds below kSnapshotSpaceFeatureLevel refuse a frame with kNoSnapshotRoom.
+  // kLow arrives as kOk.
   MemberCondition condition;
 };
 

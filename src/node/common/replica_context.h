@@ -109,7 +109,8 @@ struct ReplicaOptions {
   size_t batch_bytes_max = size_t{1} << 20;
   // The limit on reads served per turn.
   uint32_t reads_per_turn = 2048;
-  // The highest feature level that this build supports. Simulations override it.
+  // The highest feature level that this build supports. Simulations lower it, and the floor with it, to play an old
+  // one.
   uint64_t feature_level_max = kFeatureLevelMax;
   // Controls the leader's automatic compaction of history, which is on by default.
   keyspace::HistoryBudget::Options history;

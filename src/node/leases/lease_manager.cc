@@ -9,7 +9,6 @@
 #include "coordination/common/command_builder.h"
 #include "coordination/common/retired_sessions.h"
 #include "keyspace/interface.h"
-#include "node/common/features.h"
 
 namespace conclave::node {
 
@@ -199,7 +198,6 @@ void LeaseManager::expire_sessions_with_lock_delay(Instant now, std::vector<Leas
   std::vector<LeaseId> later;
   size_t ended = 0;
   coordination::LockFronts fronts;
-  const uint64_t level = feature_level(state_.keyspace()).value_or(1);
   std::erase_if(due, [&](LeaseId lease) {
     if (!coordination::has_lock_delay(view, lease)) return false;
     // Keys cannot be inspected while a large command is being applied.
@@ -207,7 +205,7 @@ void LeaseManager::expire_sessions_with_lock_delay(Instant now, std::vector<Leas
       later.push_back(lease);
       return true;
     }
-    const std::optional<std::string> body = coordination::encode_expiry_with_lock_delay(view, lease, level, &fronts);
+    const std::optional<std::string> body = coordination::encode_expiry_with_lock_delay(view, lease, &fronts);
     if (!body) return false;
     const keyspace::CommandHeader header{
         .kind = keyspace::CommandKind::kInternal, .term = raft_.term(), .lease = lease};

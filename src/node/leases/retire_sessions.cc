@@ -8,7 +8,6 @@
 #include <vector>
 
 #include "base/assert.h"
-#include "coordination/claims/claim_level.h"
 #include "coordination/claims/session_claims.h"
 #include "coordination/claims/shared_lock_queue.h"
 #include "coordination/common/claim_record.h"
@@ -41,8 +40,7 @@ void withdraw_waiting_claims(keyspace::Keyspace& keyspace, const std::vector<key
       const std::string name(coordination::name_of(key));
       if (key != coordination::claim_key(name, session.lease)) continue;
       const auto [held_keys, is_new] = held_keys_by_name.try_emplace(name);
-      // Every release must make the same state of one backup.
-      if (is_new && !coordination::key_that_hides_claims(view, name)) {
+      if (is_new) {
         for (const keyspace::KeyValue& holder : coordination::holders_of(view, name, SIZE_MAX)) {
           held_keys->second.emplace(holder.key);
         }

@@ -133,7 +133,6 @@ TEST(LeaderEligibilityTest, TravelsInTheFlagsOfEarlierReleases) {
   EXPECT_EQ(sent_as({kLow, false}), "00");
   EXPECT_EQ(sent_as({kLogFull, true}), "10") << "it must not look like a server that has lost its files";
   EXPECT_EQ(read_from("101").storage, kLogFull);
-  EXPECT_EQ(read_from("111").storage, kLogFull);
 }
 
 TEST_F(LeadershipPolicyTest, ALeaderTransfersBeforeShutdown) {

@@ -31,7 +31,7 @@ MembershipController::MembershipController(const ReplicaContext& context, RaftDr
       raft_(driver.raft()),
       health_(driver),
       rule_(options_, driver),
-      permits_(raft_, state, health_, rule_, restarts) {}
+      permits_(raft_, health_, rule_, restarts) {}
 
 const UpkeepRecord& MembershipController::record() const {
   const keyspace::Record* const stored = state_.keyspace().system_record(kUpkeepRecordKey);
@@ -149,8 +149,6 @@ bool MembershipController::follow(Instant now, Replacement& replacement, UpkeepR
     ++next.swap_count;
     next.last_voter = voter;
     next.last_spare = replacement.spare;
-    std::erase_if(next.permits,
-                  [&](const StopPermit& permit) { return permit.member == voter && permits_.has_old_rule(permit); });
     return true;
   }
   if (health_.up_for(now, voter) >= kRestartedTimeouts * raft_.options().election_timeout) {

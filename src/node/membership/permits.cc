@@ -1,24 +1,11 @@
 #include "node/membership/permits.h"
 
-#include "base/feature_levels.h"
-#include "node/common/features.h"
-
 namespace conclave::node {
-namespace {
-
-// At level 8, a permit without a boot ends when its server has kept up for this many election timeouts.
-constexpr int kOldRuleTimeouts = 60;
-
-}  // namespace
 
 BootNumber Permits::boot_of(NodeId member) const {
   if (member == raft_.options().self) return raft_.options().boot;
   const raft::Peer* const peer = raft_.peer(member);
   return peer == nullptr ? BootNumber() : peer->boot;
-}
-
-bool Permits::do_all_members_report() const {
-  return feature_level(state_.keyspace()) >= kRestartReportsFeatureLevel;
 }
 
 // ---- Granting ----
@@ -38,7 +25,7 @@ QuorumVerdict Permits::check_restartable(Instant now, NodeId member, const Quoru
   if (tls == TlsCheck::kUsable || rule_.is_silent(now, member, probe)) return {};
   if (!rule_.is_overdue(now, probe)) return {.is_pending = true};
   // A server whose disk hangs is of no use as it is, and a reboot may be its repair.
-  if (do_all_members_report() && rule_.has_stored(member, probe)) return refuse(BlockerKind::kTlsFilesUnread);
+  if (rule_.has_stored(member, probe)) return refuse(BlockerKind::kTlsFilesUnread);
   return {};
 }
 
@@ -47,8 +34,6 @@ StopPermit Permits::grant(const MemberChange& request, const QuorumProbe& probe)
   // A silent member may have restarted unnoticed, so the boot that is known need not be the one that will stop.
   if (tls_check_since(request.id, probe) != TlsCheck::kNotAsked || rule_.has_stored(request.id, probe))
     permit.boot = boot_of(request.id);
-  std::erase_if(own_grants_, [this](const auto& each) { return !raft_.membership().contains(each.first); });
-  own_grants_[request.id] = permit.granted_at;
   return permit;
 }
 
@@ -61,13 +46,6 @@ void Permits::note_new_permits(Instant now, const UpkeepRecord& record) {
     if (first_seen.granted_at != permit.granted_at)
       first_seen = {.granted_at = permit.granted_at, .at = now, .boot = boot_of(permit.member)};
   }
-}
-
-bool Permits::has_old_rule(const StopPermit& permit) const {
-  const auto own = own_grants_.find(permit.member);
-  if (own != own_grants_.end() && own->second == permit.granted_at) return false;
-  if (feature_level(state_.keyspace()) != kRestartReportsFeatureLevel) return !do_all_members_report();
-  return permit.granted_at < state_.keyspace().system_record(kFeatureLevelRecordKey)->last_write_index;
 }
 
 bool Permits::follow(Instant now, StopPermit& permit) {
@@ -85,12 +63,8 @@ bool Permits::follow(Instant now, StopPermit& permit) {
   const FirstSeen& first_seen = first_seen_.at(member);
   const RestartExchange::Report* const report = restarts_.report_of(member, boot);
   if (report != nullptr && report->started_after > first_seen.at && boot != first_seen.boot) return false;
-  // An older build does not tell its uptime, so it is known not to have restarted only if its boot is the same.
-  const bool is_of_older_build = report == nullptr && !do_all_members_report();
-  if (has_old_rule(permit) || (is_of_older_build && boot != first_seen.boot))
-    return up_for < kOldRuleTimeouts * timeout;
   // This boot may be older than the permit. Naming it lets any later leader recognize the restart.
-  if (report != nullptr || is_of_older_build) permit.boot = boot;
+  if (report != nullptr) permit.boot = boot;
   return true;
 }
 

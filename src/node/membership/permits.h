@@ -7,7 +7,6 @@
 
 #include <map>
 
-#include "node/common/applied_state.h"
 #include "node/membership/member_health.h"
 #include "node/membership/quorum_rule.h"
 #include "node/membership/restart_exchange.h"
@@ -21,9 +20,8 @@ inline constexpr int kRestartedTimeouts = 2;
 
 class Permits {
  public:
-  Permits(const raft::Raft& raft, const AppliedState& state, const MemberHealth& health, const QuorumRule& rule,
-          RestartExchange& restarts)
-      : raft_(raft), state_(state), health_(health), rule_(rule), restarts_(restarts) {}
+  Permits(const raft::Raft& raft, const MemberHealth& health, const QuorumRule& rule, RestartExchange& restarts)
+      : raft_(raft), health_(health), rule_(rule), restarts_(restarts) {}
 
   // Every server calls this in every turn, so that the next leader knows the permits' ages too.
   void note_new_permits(Instant now, const UpkeepRecord& record);
@@ -35,8 +33,6 @@ class Permits {
   [[nodiscard]] StopPermit grant(const MemberChange& request, const QuorumProbe& probe);
   // Returns false if the permit has ended. It may fill in the permit's boot.
   [[nodiscard]] bool follow(Instant now, StopPermit& permit);
-  // Returns whether a leader of feature level 8 may have granted the permit, which then ends as it did there.
-  [[nodiscard]] bool has_old_rule(const StopPermit& permit) const;
 
  private:
   struct FirstSeen {
@@ -46,15 +42,12 @@ class Permits {
   };
   [[nodiscard]] BootNumber boot_of(NodeId member) const;
   [[nodiscard]] TlsCheck tls_check_since(NodeId member, const QuorumProbe& probe) const;
-  [[nodiscard]] bool do_all_members_report() const;
 
   const raft::Raft& raft_;
-  const AppliedState& state_;
   const MemberHealth& health_;
   const QuorumRule& rule_;
   RestartExchange& restarts_;
   std::map<NodeId, FirstSeen> first_seen_;
-  std::map<NodeId, LogIndex> own_grants_;
 };
 
 }  // namespace conclave::node

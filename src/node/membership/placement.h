@@ -7,7 +7,6 @@
 #include <string>
 
 #include "base/bytes.h"
-#include "base/feature_levels.h"
 #include "base/types.h"
 #include "keyspace/keyspace.h"
 

@@ -7,7 +7,6 @@
 
 #include <gtest/gtest.h>
 
-#include "base/feature_levels.h"
 #include "node/testing/group.h"
 
 namespace conclave::node {
@@ -261,11 +260,6 @@ TEST(QuorumRule, AFullVoterDoesNotCountIfItsAnnouncementWasLost) {
 // The step takes the last voter.
 bool is_granted_beside_disks(MemberChangeKind kind, std::string_view disks, uint64_t first) {
   testing::Group group(3);
-  for (uint64_t id = 1; id <= 3; ++id) {
-    group.member(id).feature_level_max = kSnapshotSpaceFeatureLevel;
-    group.crash(id);
-    group.restart(id);
-  }
   group.elect();
   group.advance(5s);
   uint64_t id = 0;

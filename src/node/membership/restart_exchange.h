@@ -1,5 +1,5 @@
 // Lets the leader ask a member two things about its permit to stop: whether its TLS files would let it start again, and
-// when it last started. Builds before feature level 9 do not answer.
+// when it last started.
 #pragma once
 
 #include <map>

@@ -10,7 +10,6 @@
 #include <vector>
 
 #include "base/bytes.h"
-#include "base/feature_levels.h"
 #include "base/types.h"
 
 namespace conclave::node {

@@ -59,15 +59,6 @@ class UpkeepTest : public ::testing::Test {
     group_.should_drop = [id](uint64_t from, uint64_t to, const std::string&) { return from == id || to == id; };
     group_.advance(4s);
   }
-  void upgrade() {
-    for (const uint64_t id : {1, 2, 3}) {
-      group_.member(id).feature_level_max = 9;
-      group_.crash(id);
-      group_.restart(id);
-    }
-    group_.advance(5s);
-    ASSERT_EQ(leader().feature_level(), 9U);
-  }
   Replica& leader() { return group_.replica(group_.leader()); }
   MemberRole role(uint64_t id) {
     const Member* const member = leader().raft().membership().find(NodeId(id));
@@ -242,48 +233,32 @@ TEST_F(UpkeepTest, ThePermitOfADeadServerEndsOnceItHasStarted) {
 }
 
 TEST_F(UpkeepTest, NoTimerEndsThePermitOfAServerThatWasSilent) {
-  for (const bool has_level_9 : {false, true}) {
-    if (has_level_9) upgrade();
-    for (const bool was_starting : {false, true}) {
-      cut_off(second_);
-      if (was_starting) reboot(second_);
-      ASSERT_EQ(may_stop(second_), "done");
-      if (has_level_9) reboot(group_.leader());
-      group_.should_drop = nullptr;
-      group_.advance(10min);
-      EXPECT_TRUE(has_permit(second_));
-      // No server remembers the permit's age after this.
-      for (const uint64_t id : {second_, leader_, third_}) group_.crash(id);
-      for (const uint64_t id : {second_, leader_, third_}) group_.restart(id);
-      group_.advance(10s);
-      EXPECT_FALSE(has_permit(second_));
-    }
+  for (const bool was_starting : {false, true}) {
+    cut_off(second_);
+    if (was_starting) reboot(second_);
+    ASSERT_EQ(may_stop(second_), "done");
+    reboot(group_.leader());
+    group_.should_drop = nullptr;
+    group_.advance(10min);
+    EXPECT_TRUE(has_permit(second_));
+    // No server remembers the permit's age after this.
+    for (const uint64_t id : {second_, leader_, third_}) group_.crash(id);
+    for (const uint64_t id : {second_, leader_, third_}) group_.restart(id);
+    group_.advance(10s);
+    EXPECT_FALSE(has_permit(second_));
   }
 }
 
-TEST_F(UpkeepTest, APermitOfLevel8KeepsItsRuleAfterTheUpgrade) {
+TEST_F(UpkeepTest, APermitOfLevel8EndsWithTheNextRestart) {
   put_record(kUpkeepRecordKey,
              encode(UpkeepRecord{.permits = {{.member = NodeId(second_), .granted_at = LogIndex(2)}}}));
-  upgrade();
-  group_.advance(45s);
+  group_.advance(2min);
   EXPECT_TRUE(has_permit(second_));
-  group_.advance(20s);
-  EXPECT_FALSE(has_permit(second_));
-}
-
-TEST_F(UpkeepTest, AnOlderBuildGetsItsPermitWithoutAnsweringQueries) {
-  group_.should_drop = [](uint64_t, uint64_t, const std::string& frame) {
-    return testing::is_kind(frame, FrameKind::kRestartQuery);
-  };
-  const RequestId request = ask_to_stop(leader_, second_);
-  group_.advance(3s);
-  EXPECT_EQ(group_.kind(request), "done");
   reboot(second_);
   EXPECT_FALSE(has_permit(second_));
 }
 
 TEST_F(UpkeepTest, APermitNeedsTlsFilesThatWereReadSinceTheRequest) {
-  upgrade();
   group_.member(second_).has_tls_files = true;
   const auto ask = [this](std::optional<bool> are_usable) {
     const RequestId request = ask_to_stop(third_, second_);

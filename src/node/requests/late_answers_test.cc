@@ -72,16 +72,6 @@ TEST_F(LateAnswers, ALostWriteIsSentOnceMoreHoweverManyAnswersShowIt) {
   EXPECT_EQ(copies_of("lost"), 2);
 }
 
-TEST_F(LateAnswers, AnOlderLeadersAnswerShowsALostWriteToo) {
-  hold_back(FrameKind::kForward);
-  group.put(follower, "lost");
-  group.advance(seconds(1));
-  held.push_back(encode(
-      ForwardReply{.term = group.replica(leader).raft().term(), .boot = group.member(follower).boot, .next = 1}));
-  deliver(leader, follower, held.size() - 1);
-  EXPECT_EQ(copies_of("lost"), 2);
-}
-
 TEST_F(LateAnswers, AWriteThatHasTimedOutIsNotSentAgainAndHoldsUpNoOther) {
   hold_back(FrameKind::kForward);
   const RequestId abandoned = group.put(follower, "abandoned");
@@ -133,7 +123,10 @@ TEST_F(LateAnswers, AWriteWhoseTimeRanOutDuringAPauseIsNotSentAgain) {
   const RequestId write = group.put(follower, "lost");
   group.advance(seconds(1));
   group.now += seconds(60);
-  const ForwardReply reply{.term = group.replica(leader).raft().term(), .boot = group.member(follower).boot, .next = 1};
+  const ForwardReply reply{.term = group.replica(leader).raft().term(),
+                           .boot = group.member(follower).boot,
+                           .next = 1,
+                           .first_refused_sequence = kForwardQuestionBase + 1};
   group.replica(follower).on_frame(group.now, NodeId(leader), encode(reply));
   EXPECT_EQ(group.kind(write), "unknown");
   EXPECT_EQ(copies_of("lost"), 1);

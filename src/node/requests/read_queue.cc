@@ -147,7 +147,7 @@ void ReadQueue::flush(Instant now) {
   }
   // Keep-alives remain here if they are held back, there is no leader, or this leader is not ready to renew leases.
   for (LeaseRequest& request : std::exchange(new_keep_alives_, {})) retry_later(now, std::move(request));
-  if (reachable) round.reads = std::exchange(new_reads_, {});
+  if (reachable && !state_.is_below_floor()) round.reads = std::exchange(new_reads_, {});
   if (!new_reads_.empty()) {
     failed_reads_.insert(failed_reads_.end(), new_reads_.begin(), new_reads_.end());
     schedule_retry(now + kRoundRetryDelay);

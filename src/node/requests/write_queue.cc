@@ -125,14 +125,14 @@ void WriteQueue::flush(Instant now) {
     }
   }
   for (const WriteLane lane : {WriteLane::kRelease, WriteLane::kWrite, WriteLane::kBulk}) {
-    if (lane_of(lane).unsent.empty()) continue;
+    if (lane_of(lane).unsent.empty() || state_.is_below_floor()) continue;
     if (driver_.is_leader()) {
       propose(now, lane);
     } else if (raft_.leader().is_set()) {
       forward(now, lane);
     }
   }
-  if (!raft_.leader().is_set()) last_held_up_request_ = last_request_number_;
+  if (!raft_.leader().is_set() || state_.is_below_floor()) last_held_up_request_ = last_request_number_;
 }
 
 void WriteQueue::on(Instant now, NodeId, const ForwardReply& frame) {
@@ -163,11 +163,8 @@ void WriteQueue::on(Instant now, NodeId, const ForwardReply& frame) {
 bool WriteQueue::shows_loss(const ForwardReply& frame) {
   if (frame.refused_count > 0 || forwarded_requests_.find(frame.next) == nullptr) return false;
   const uint64_t answered = frame.first_refused_sequence;
-  if (answered != 0 && answered < kForwardQuestionBase)
-    return answered > frame.next && answered >= sequence_at_last_resend_;
-  // An older leader does not say what it answers, which may cost a needless copy.
-  const uint64_t question = answered == 0 ? last_question_ : answered - kForwardQuestionBase;
-  return question > writes_.at(forwarded_requests_.at(frame.next)).last_question_before;
+  if (answered < kForwardQuestionBase) return answered > frame.next && answered >= sequence_at_last_resend_;
+  return answered - kForwardQuestionBase > writes_.at(forwarded_requests_.at(frame.next)).last_question_before;
 }
 
 RequestId WriteQueue::request_id_of(uint64_t request) {
@@ -225,7 +222,7 @@ void WriteQueue::expire(Instant now) {
       ASSERT(place != waiting.end() && *place == at);
       waiting.erase(place);
       erase(at);
-      const bool had_no_room = raft_.leader().is_set() && !state_.is_removed();
+      const bool had_no_room = raft_.leader().is_set() && !state_.is_removed() && !state_.is_below_floor();
       context_.clients->on_write_refused(request_id,
                                          had_no_room ? RequestRefusal::kOverloaded : RequestRefusal::kNoLeader);
     } else {

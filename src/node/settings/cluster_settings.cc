@@ -11,21 +11,27 @@
 
 namespace conclave::node {
 
-ClusterSettings::ClusterSettings(const ReplicaContext& context, RaftDriver& driver, const AppliedState& state)
+ClusterSettings::ClusterSettings(const ReplicaContext& context, RaftDriver& driver, AppliedState& state)
     : driver_(driver), state_(state), options_(context.options), host_(context.host), raft_(driver.raft()) {}
 
+// A hold keeps the way back to the previous release open, and that release supports the floor.
+bool ClusterSettings::may_raise() const {
+  if (!state_.has_applied_own_term() || state_.feature_level() >= options_.feature_level_max) return false;
+  return state_.is_below_floor() || !is_feature_level_held(state_.keyspace());
+}
+
 Instant ClusterSettings::next_deadline() const {
-  if (!driver_.is_leader() || state_.applied_term() != raft_.term() || feature_level_ >= options_.feature_level_max) {
-    return kNever;
-  }
-  if (is_feature_level_held(state_.keyspace())) return kNever;
+  if (!may_raise()) return kNever;
   if (query_term_ != raft_.term() || queried_at_ == Instant::min()) return Instant::min();
   return queried_at_ + options_.forward_retry_interval;
 }
 
 void ClusterSettings::reload(Instant now) {
   const std::optional<uint64_t> level = node::feature_level(state_.keyspace());
-  feature_level_ = std::max(feature_level_, level.value_or(0));
+  if (level > state_.feature_level()) {
+    state_.set_feature_level(*level);
+    queried_at_ = Instant::min();  // After the floor, the next level need not wait.
+  }
   if (!level || *level > options_.feature_level_max) host_.on_unsupported_feature_level(level.value_or(0));
   if (const Duration timeout = election_timeout_setting(state_.keyspace()); timeout != election_timeout_) {
     election_timeout_ = timeout;
@@ -39,19 +45,29 @@ void ClusterSettings::reload(Instant now) {
 
 void ClusterSettings::raise_feature_level(Instant now) {
   const Term term = raft_.term();
-  if (!driver_.is_leader() || state_.applied_term() != term || feature_level_ >= options_.feature_level_max) return;
-  if (is_feature_level_held(state_.keyspace())) return;
+  if (!may_raise()) return;
   if (query_term_ != term) {
     query_term_ = term;
     peer_feature_levels_.clear();
     queried_at_ = Instant::min();
   }
   // A member that has only now begun to answer may have missed the query. It is about to pass its health checks, and
-  // a script that has waited for those would find a new cluster without its features.
+  // a script that has waited for those would find the upgraded cluster without its features.
   const auto responding = std::ranges::count_if(raft_.peers(), &raft::Peer::has_responded);
-  if (std::exchange(responding_peers_, responding) != responding) queried_at_ = Instant::min();
+  if (std::exchange(responding_peers_, responding) != responding && !state_.is_below_floor())
+    queried_at_ = Instant::min();
   if (queried_at_ != Instant::min() && now < queried_at_ + options_.forward_retry_interval) return;
   queried_at_ = now;
+  if (state_.is_below_floor()) {
+    // Asking would keep the cluster from serving while a voter is missing. No server that lacks the floor gets a link.
+    if (state_.feature_level() > 1 || state_.keyspace().revision() > Revision(1)) raised_from_ = state_.feature_level();
+    return propose_level(now, state_.feature_level_min());
+  }
+  const std::optional<uint64_t> level = level_of_all_members();
+  if (level && *level > state_.feature_level()) propose_level(now, *level);
+}
+
+std::optional<uint64_t> ClusterSettings::level_of_all_members() {
   const Membership& membership = raft_.membership();
   uint64_t level = options_.feature_level_max;
   bool all_replied = true;
@@ -63,12 +79,15 @@ void ClusterSettings::raise_feature_level(Instant now) {
       continue;
     }
     all_replied = false;
-    host_.send(member.id, env::Lane::kForward, encode(FeatureQuery{.term = term}));
+    host_.send(member.id, env::Lane::kForward, encode(FeatureQuery{.term = raft_.term()}));
   }
-  if (!all_replied) return;
+  if (!all_replied) return std::nullopt;
   // Discard the replies and ask again next time, because a member can be upgraded or downgraded at any moment.
   peer_feature_levels_.clear();
-  if (level <= feature_level_) return;
+  return level;
+}
+
+void ClusterSettings::propose_level(Instant now, uint64_t level) {
   const keyspace::Record* record = state_.keyspace().system_record(kFeatureLevelRecordKey);
   const std::string value = encode_feature_level(level);
   keyspace::InternalCommand command;
@@ -79,7 +98,8 @@ void ClusterSettings::raise_feature_level(Instant now) {
       {.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = kFeatureLevelRecordKey, .value = value});
   std::string body;
   keyspace::encode(command, body);
-  const SharedBytes bytes = keyspace::encode_command({.kind = keyspace::CommandKind::kInternal, .term = term}, body);
+  const SharedBytes bytes =
+      keyspace::encode_command({.kind = keyspace::CommandKind::kInternal, .term = raft_.term()}, body);
   if (!driver_.propose_command(now, bytes)) return;
   REACHED(feature_level_raised);
 }

@@ -1,10 +1,11 @@
 // Tracks the cluster's settings (settings.h) and feature level (features.h). On the leader, it raises the feature
-// level once all members support a higher one.
+// level to the floor at once, and further once all members support a higher one.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <optional>
 
 #include "node/common/applied_state.h"
 #include "node/common/raft_driver.h"
@@ -14,9 +15,10 @@ namespace conclave::node {
 
 class ClusterSettings {
  public:
-  ClusterSettings(const ReplicaContext& context, RaftDriver& driver, const AppliedState& state);
+  ClusterSettings(const ReplicaContext& context, RaftDriver& driver, AppliedState& state);
 
-  [[nodiscard]] uint64_t feature_level() const { return feature_level_; }
+  // Returns the level of an earlier release's data, if this server has proposed to raise that to the floor.
+  [[nodiscard]] std::optional<uint64_t> raised_from() const { return raised_from_; }
   [[nodiscard]] bool clock_lease_reads() const { return clock_lease_reads_; }
   [[nodiscard]] Instant next_deadline() const;
 
@@ -29,13 +31,18 @@ class ClusterSettings {
   void on(Instant now, NodeId from, const FeatureReply& frame);
 
  private:
+  [[nodiscard]] bool may_raise() const;
+  // Returns nullopt while a member's reply is missing.
+  [[nodiscard]] std::optional<uint64_t> level_of_all_members();
+  void propose_level(Instant now, uint64_t level);
+
   RaftDriver& driver_;
-  const AppliedState& state_;
+  AppliedState& state_;
   const ReplicaOptions& options_;
   ReplicaHost& host_;
   const raft::Raft& raft_;
 
-  uint64_t feature_level_ = 1;
+  std::optional<uint64_t> raised_from_;
   bool clock_lease_reads_ = false;
   Duration election_timeout_{};
 

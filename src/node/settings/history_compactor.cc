@@ -30,7 +30,7 @@ void HistoryCompactor::compact_if_due(Instant now) {
   const Term term = raft_.term();
   if (!driver_.is_leader() || now < last_check_at_ + kHistoryCheckInterval) return;
   last_check_at_ = now;
-  if (state_.applied_term() != term || state_.keyspace().is_busy()) return;
+  if (!state_.is_ready_to_lead() || state_.keyspace().is_busy()) return;
   const std::optional<Revision> revision = budget_.revision_to_compact(now, state_.keyspace());
   if (!revision) return;
   REACHED(history_compacted);

@@ -76,7 +76,7 @@ class Group {
   struct Member final : InMemoryServer, ReplicaClients {
     Group* group = nullptr;
     int reserve_job_count = 0;
-    uint64_t feature_level_max = 1;  // the highest supported feature level after the next restart
+    uint64_t feature_level_max = 0;  // the highest supported feature level after the next restart
 
     void store(StorageJob job) override {
       if (std::holds_alternative<UseReservedSpaceJob>(job)) ++reserve_job_count;
@@ -274,6 +274,7 @@ class Group {
   Member& add_member(uint64_t id) {
     Member& member = members_[id];
     member.group = this;
+    member.feature_level_max = options_.feature_level_max;
     member.id = NodeId(id);
     member.network = &messages_;
     return member;

@@ -364,16 +364,12 @@ void Formation::announce_changes() {
   }
 }
 
-void Formation::on_incoming_link(NodeId peer, bool announces_generation) {
+void Formation::on_incoming_link(NodeId peer) {
   // The link may come from another process on another directory, so nothing that the last one said still holds.
   generation_->forget(peer);
   presences_.erase(peer);
   if (agreement_) agreement_->on_peer_lost(peer);
-  if (announces_generation) {
-    unannounced_.insert(peer);
-  } else {
-    unannounced_.erase(peer);
-  }
+  unannounced_.insert(peer);
 }
 
 void Formation::on_link_broken(NodeId peer) {

@@ -159,8 +159,8 @@ class Formation {
   // Returns the frame to send behind the hello of a link to `peer`, or an empty string.
   [[nodiscard]] std::string greeting(NodeId peer);
   void on_link_up(NodeId peer);
-  // A link from `peer` was accepted. Only the first release does not announce its generation.
-  void on_incoming_link(NodeId peer, bool announces_generation);
+  // A link from `peer` was accepted.
+  void on_incoming_link(NodeId peer);
   void on_link_broken(NodeId peer);
   // A server of `cluster` called this one `addressed_as`, was refused for that or for its cluster, and sent a greeting.
   void on_refused_greeting(Instant now, NodeId from, ClusterId cluster, NodeId addressed_as, ByteView frame);

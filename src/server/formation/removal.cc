@@ -29,10 +29,7 @@ bool RemovalVerdict::is_removed(Instant now, NodeId self, NodeId leader, const M
     ++others;
     is_accepted = is_accepted || linked_.contains(member.id);
     const auto refusal = refusals_.find(member.id);
-    if (refusal == refusals_.end()) continue;
-    const Refuser by = refusal->second.by;
-    // An old release can only confirm what this server's own log says.
-    if (by == Refuser::kMemberWithLeader || (by == Refuser::kOldRelease && is_removed_in_log)) ++witnesses;
+    if (refusal != refusals_.end() && refusal->second.by == Refuser::kMemberWithLeader) ++witnesses;
   }
   // The other voters may have been removed since, and can then no longer refuse.
   return witnesses > others / 2 || (witnesses > 0 && is_removed_in_log && !is_accepted);

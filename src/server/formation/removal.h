@@ -20,7 +20,6 @@ class RemovalVerdict {
   enum class Refuser : uint8_t {
     kMemberWithLeader,
     kWithoutLeader,  // It may be empty.
-    kOldRelease,     // Releases before 0.3 do not say.
   };
   void on_refused_as_unknown(Instant now, NodeId peer, Refuser refuser) { refusals_[peer] = {now, refuser}; }
   void on_accepted(NodeId peer) {

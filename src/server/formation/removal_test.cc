@@ -67,11 +67,5 @@ TEST_F(RemovalTest, OldRefusalsDoNotCountAfterAPause) {
   EXPECT_FALSE(verdict_.is_removed(now_ + std::chrono::minutes(1), NodeId(3), NodeId(5), members_));
 }
 
-TEST_F(RemovalTest, AnOldReleaseOnlyConfirmsTheLog) {
-  EXPECT_FALSE(stops_within_a_minute({1, 2}, Refuser::kOldRelease));
-  members_.remove(NodeId(3));
-  EXPECT_TRUE(stops_within_a_minute({1, 2}, Refuser::kOldRelease));
-}
-
 }  // namespace
 }  // namespace conclave::server

@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "api/call/health_failure.h"
 #include "server/log/log.h"
 
 namespace conclave::server {
@@ -72,11 +73,24 @@ void StateChangeLogger::log_upkeep(const node::Replica& replica) {
   }
 }
 
+void StateChangeLogger::log_floor(Instant now, const node::Replica& replica) {
+  if (const auto from = replica.feature_level_raised_from(); from && !std::exchange(has_logged_rise_, true)) {
+    log_warning("feature_level_raised",
+                "raising the feature level, also if it is held: releases before 0.7 can no longer open this data",
+                {{"from", fmt::format("{}", *from)}, {"to", fmt::format("{}", kFeatureLevelMin)}});
+  }
+  if (replica.is_stuck_below_floor(now) && !std::exchange(has_logged_low_level_, true)) {
+    log_warning("feature_level_too_low", fmt::format("serving no clients, because {}", api::kBelowFloorReason),
+                {{"feature_level", fmt::format("{}", replica.feature_level())}});
+  }
+}
+
 void StateChangeLogger::poll(Instant now, const node::Replica& replica, const raft::Status& role,
                              const std::vector<api::Alarm>& alarms) {
   log_leader_change(role, replica.raft().options().self);
   log_alarm_changes(alarms);
   log_upkeep(replica);
+  log_floor(now, replica);
   if (replica.raft().certainty() == StateCertainty::kRolledBack && !std::exchange(has_logged_rollback_, true)) {
     log_warning("data_rolled_back",
                 "the data directory is older than what this server has acknowledged, so it does not vote until a "

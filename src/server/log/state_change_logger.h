@@ -25,6 +25,7 @@ class StateChangeLogger {
   void log_leader_change(const raft::Status& role, NodeId self);
   void log_alarm_changes(const std::vector<api::Alarm>& alarms);
   void log_upkeep(const node::Replica& replica);
+  void log_floor(Instant now, const node::Replica& replica);
 
   std::function<std::string(NodeId)> name_of_;
   NodeId leader_;
@@ -34,6 +35,8 @@ class StateChangeLogger {
   bool is_lagging_ = false;
   bool has_lost_snapshot_ = false;
   bool has_logged_rollback_ = false;
+  bool has_logged_rise_ = false;
+  bool has_logged_low_level_ = false;
   std::optional<node::UpkeepRecord> upkeep_;
 };
 

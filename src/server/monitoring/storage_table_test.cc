@@ -7,7 +7,6 @@
 #include <gtest/gtest.h>
 
 #include "api/testing/cluster.h"
-#include "base/feature_levels.h"
 #include "etcd/health.pb.h"
 #include "node/testing/group.h"
 #include "server/monitoring/findings.h"
@@ -32,13 +31,11 @@ void set_storage(node::Replica& replica, Instant now, StorageState state) {
 
 // ---- The leader's decisions ----
 
-// Three voters at the feature level from which servers announce every state.
 class ThreeVoters {
  public:
   static constexpr uint64_t kFourth = 4;
 
   ThreeVoters() {
-    for (uint64_t id = 1; id <= 3; ++id) upgrade(id);
     group.elect();
     group.advance(5s);
     leader = group.leader();
@@ -54,7 +51,6 @@ class ThreeVoters {
   // The server has its state before it joins. One that loses its files first stores what there is.
   void add_fourth(MemberChangeKind kind, StorageState state) {
     group.add_empty_server(kFourth);
-    upgrade(kFourth);
     set_storage(group.replica(kFourth), group.now, state);
     EXPECT_TRUE(is_granted(kind, kFourth));
     set(kFourth, state);
@@ -78,13 +74,6 @@ class ThreeVoters {
   uint64_t leader = 0;
   uint64_t second = 0;
   uint64_t third = 0;
-
- private:
-  void upgrade(uint64_t id) {
-    group.member(id).feature_level_max = kSnapshotSpaceFeatureLevel;
-    group.crash(id);
-    group.restart(id);
-  }
 };
 
 bool keeps_leading(StorageState state) {

@@ -9,12 +9,8 @@
 namespace conclave::server {
 namespace {
 
-// Every build that knows this feature level announces its generation on each link.
-constexpr uint16_t kLevelThatAnnouncesGeneration = 5;
-
 RemovalVerdict::Refuser refuser_of(const net::PeerHello& answer) {
   using enum RemovalVerdict::Refuser;
-  if (answer.features.highest < net::kLevelThatKnowsStanding) return kOldRelease;
   // The standing goes by names, so it is kMember if a successor has taken this server's name.
   return answer.standing == net::PeerStanding::kUnknown ? kWithoutLeader : kMemberWithLeader;
 }
@@ -35,7 +31,7 @@ Status PeerNetwork::listen(net::Loop& loop, env::NetworkReceiver& receiver, Form
       .cluster = identity_.cluster,
       .self = identity_.node,
       .boot = identity_.boot,
-      .features = {.highest = uint16_t{kFeatureLevelMax}},
+      .features = {.lowest = uint16_t{kFeatureLevelMin}, .highest = uint16_t{kFeatureLevelMax}},
       .address = plan_.peer_listen.host,
       .port = plan_.peer_listen.port,
       .peers = directory_.peers_to_link(),
@@ -60,10 +56,7 @@ Status PeerNetwork::listen(net::Loop& loop, env::NetworkReceiver& receiver, Form
               formation.on_refused_as_stranger(loop.now());
             }
           },
-      .on_accepted =
-          [&formation](const net::PeerHello& hello) {
-            formation.on_incoming_link(hello.member, hello.features.highest >= kLevelThatAnnouncesGeneration);
-          }};
+      .on_accepted = [&formation](const net::PeerHello& hello) { formation.on_incoming_link(hello.member); }};
   ASSIGN_OR_RETURN(links_, net::PeerLinks::listen(loop, receiver, options));
   return {};
 }
@@ -186,8 +179,7 @@ void PeerNetwork::log_incompatible_peer() {
   for (const net::PeerLinkState& link : links_->states()) {
     if (has_logged_incompatibility_ || link.refusals == 0 || link.refusal != net::PeerVerdict::kFeatures) continue;
     has_logged_incompatibility_ = true;
-    log_error("builds_apart", "this build and a peer's build have no feature level in common",
-              {{"member", fmt::format("{:x}", link.id.value())}});
+    log_error("builds_apart", std::string(kBuildsApart), {{"member", fmt::format("{:x}", link.id.value())}});
   }
 }
 

@@ -34,8 +34,9 @@ std::string describe_link_failure(const net::PeerLinkState& link, const net::Pee
       if (!link.tls_error.empty()) return fmt::format("TLS with {} failed: {}", address, link.tls_error);
       return "its certificate and this server's do not agree: both need one of the peers' CA that names the member";
     case PeerVerdict::kVersion:
-    case PeerVerdict::kFeatures:
       return "its build and this server's cannot work together";
+    case PeerVerdict::kFeatures:
+      return std::string(kBuildsApart);
     case PeerVerdict::kUnknownMember:
       return "it does not know this server as a member";
     case PeerVerdict::kStaleBoot:

@@ -4,12 +4,17 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
 #include "net/peer/peer_links.h"
 
 namespace conclave::server {
+
+inline constexpr std::string_view kBuildsApart =
+    "the peer is more than one release away from this server. From 0.6 or earlier, upgrade all servers to 0.7 first, "
+    "or stop them all and upgrade them together";
 
 // Returns an empty string if the link is up or no attempt has finished yet. `peer` is the address being dialled.
 [[nodiscard]] std::string describe_link_failure(const net::PeerLinkState& link, const net::PeerAddress& peer);
