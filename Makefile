@@ -93,22 +93,22 @@ console-test:
 upgrade:
 	$(call release,all,conclave client_holder client_conformance_driver)
 	cd clients/java && mvn --batch-mode --quiet --activate-profiles checks test-compile
-	@tests/upgrade/upgrade.py
-	@tests/upgrade/floor.py
-	@tests/upgrade/libraries.py
-	@tests/upgrade/full_disks.py
-	@tests/upgrade/anonymous_clients.py
+	@tests/formats/upgrade/upgrade.py
+	@tests/formats/upgrade/floor.py
+	@tests/formats/upgrade/libraries.py
+	@tests/formats/upgrade/full_disks.py
+	@tests/formats/upgrade/anonymous_clients.py
 
 ## make old-tests  before a release: the last release's tests of its commands and libraries, on this build
 old-tests:
 	$(call release,all,conclave client_each_call)
-	@tests/upgrade/old_tests.py
+	@tests/formats/upgrade/old_tests.py
 
 ## make arm64-test  the arm64 binary under qemu-user, alone and in one cluster with this machine's
 arm64-test: build
 	@tools/setup.sh test
 	@tools/package/build_packages.sh arm64
-	@tests/arm64/arm64_test.py
+	@tests/packages/arm64/arm64_test.py
 
 ## make compare   beside etcd, ZooKeeper, RabbitMQ, Redis and a bare floor on this machine: ROUNDS=5; writes build/compare.json
 ##                then the libraries beside their peers, which WORKLOADS=libraries runs alone
@@ -127,9 +127,9 @@ instructions:
 ## make hostile   heavy loads and attacks on real servers, and what they cost who does nothing wrong
 hostile:
 	$(call release,test,conclave hostile)
-	@tests/hostile/loads.py
-	@tests/hostile/teams.py
-	@tests/hostile/hostile.py --rounds 9 --json
+	@tests/server/hostile/loads.py
+	@tests/server/hostile/teams.py
+	@tests/server/hostile/hostile.py --rounds 9 --json
 
 ## make sim       simulated seeds: make sim SEEDS=1-300 SECONDS_SIMULATED=120
 sim:
@@ -183,7 +183,7 @@ tidy:
 ## make btrfs     a server on a full btrfs disk; needs root, loop devices and a kernel with btrfs
 btrfs:
 	$(call release,all,conclave)
-	@tests/oncall/btrfs_test.py
+	@tests/server/operations/btrfs_test.py
 
 ## make plain     builds all without precompiled headers and batches, which shows that each file includes what it uses
 plain: setup
@@ -202,25 +202,25 @@ digests: setup
 differential:
 	$(call release,all,conclave differential)
 	@for etcd in debian current; do for over in grpc json; do \
-	  tests/differential/differential.py --conclave build/release/conclave --driver build/release/differential \
+	  tests/etcd/differential/differential.py --conclave build/release/conclave --driver build/release/differential \
 	    --etcd $$etcd --over $$over --requests $(REQUESTS) --seed $(SEED) || [ $$? = 77 ] || exit 1; done; done
 
 ## make kubernetes  Kubernetes' own storage tests and client-go's elections, on our servers; needs a current Go and its module proxy
 kubernetes:
 	$(call release,all,conclave)
-	@tests/kubernetes/kubernetes.py --conclave build/release/conclave
-	@tests/go/adapters_test.py --conclave build/release/conclave ClientGo
+	@tests/etcd/kubernetes/kubernetes.py --conclave build/release/conclave
+	@tests/libraries/go/adapters_test.py --conclave build/release/conclave ClientGo
 
 ## make control-plane  a real Kubernetes control plane through killed leaders, a restore and an import; needs micromamba
 control-plane:
 	$(call release,kubernetes,conclave)
-	@tests/kubernetes/control_plane_test.py -v
+	@tests/etcd/kubernetes/control_plane_test.py -v
 
 ## make helm      the Helm chart, installed, upgraded and restored on a real API server; needs micromamba
 helm:
 	$(call release,kubernetes,conclave)
-	@tests/kubernetes/helm_test.py -v
-	@tests/kubernetes/restore_test.py -v
+	@tests/etcd/kubernetes/helm_test.py -v
+	@tests/etcd/kubernetes/restore_test.py -v
 
 ## make streams   Go and Java through HAProxy and nginx, and on their fall-back; fuzzing of their readers
 streams:
@@ -243,18 +243,18 @@ links:
 year:
 	$(call release,all,conclave fleet_languages_worker)
 	cd clients/java && mvn --batch-mode --quiet --activate-profiles checks test-compile
-	@tests/fleet/year_test.py $(if $(YEAR_SECONDS),--seconds $(YEAR_SECONDS))
+	@tests/libraries/under_faults/year_test.py $(if $(YEAR_SECONDS),--seconds $(YEAR_SECONDS))
 
 ## make endurance  an hour of load and faults under all libraries, in which nothing may leak; ENDURANCE_SECONDS=3600
 endurance:
 	$(call release,all,conclave fleet_languages_worker)
 	cd clients/java && mvn --batch-mode --quiet --activate-profiles checks test-compile
-	@tests/fleet/endurance_test.py $(if $(ENDURANCE_SECONDS),--seconds $(ENDURANCE_SECONDS))
+	@tests/libraries/under_faults/endurance_test.py $(if $(ENDURANCE_SECONDS),--seconds $(ENDURANCE_SECONDS))
 
 ## make old-age   quiet servers with the default sizes live through a year, and must stay small; needs root
 old-age:
 	$(call release,all,conclave stepped_clock)
-	@STEPPED_CLOCK=$(CURDIR)/build/release/tests/oncall/libstepped_clock.so tests/oncall/old_age_test.py
+	@STEPPED_CLOCK=$(CURDIR)/build/release/tests/server/operations/libstepped_clock.so tests/server/operations/old_age_test.py
 
 ## make team-manual   the commands of docs/use with access control, as two users of one namespace
 team-manual:
@@ -264,33 +264,33 @@ team-manual:
 ## make fencing   the recipes of docs/use/fencing.md on real servers; needs micromamba
 fencing:
 	$(call release,fencing,conclave)
-	@tools/python_tool.sh python -B tests/fencing/postgresql_test.py -v
-	@tools/python_tool.sh python -B tests/fencing/s3_test.py -v
+	@tools/python_tool.sh python -B tests/libraries/fencing/postgresql_test.py -v
+	@tools/python_tool.sh python -B tests/libraries/fencing/s3_test.py -v
 
 ## make frameworks  the Python library in Django with PostgreSQL, and in FastAPI; needs micromamba
 frameworks:
 	$(call release,frameworks,conclave)
-	@tests/service/frameworks.sh -v
+	@tests/libraries/frameworks/frameworks.sh -v
 
 ## make npm-test  the two tarballs for npm with esbuild, TypeScript, Vitest and Fastify; needs root
 npm-test:
 	@tools/setup.sh all
 	@tools/package/build_packages.sh
-	@tests/packages/npm_test.py --version $$(build/release/conclave --version | cut -d ' ' -f 2) -v WithOthers
+	@tests/packages/artifacts/npm_test.py --version $$(build/release/conclave --version | cut -d ' ' -f 2) -v WithOthers
 
 ## make machine   the Debian package under systemd in qemu: installed, upgraded, rebooted and removed; needs root
 machine:
 	$(call release,machine,conclave)
 	@tools/package/build_packages.sh
-	@tests/machine/systemd_test.py
+	@tests/packages/machine/systemd_test.py
 
 ## make power-cuts  a loaded server loses power under ext4 and XFS in qemu; needs root
 power-cuts:
 	$(call release,machine,conclave power_cut_small_segments)
-	@tests/machine/power_cut_test.py
+	@tests/packages/machine/power_cut_test.py
 
 ## make pods      the Helm chart under a kubelet in qemu; needs root and micromamba. One test: ONLY=upgrade_and_restore
 pods:
 	$(call release,pods,conclave)
 	@tools/package/build_packages.sh
-	@tests/machine/pods_test.py $(if $(ONLY),-k $(ONLY))
+	@tests/packages/machine/pods_test.py $(if $(ONLY),-k $(ONLY))

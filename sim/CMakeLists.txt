@@ -237,7 +237,7 @@ simulation(move.twice move --seeds 1-2 --seconds 30 --twice)
 simulated_range(workers workers "--seeds;1-20" "${workers_range}")
 simulation(workers.probe_of_a_successor workers --seed 150)
 simulation(workers.twice workers --seeds 1-2 --twice)
-# tests/client replays what this suite writes.
+# tests/libraries/cpp_and_python replays what this suite writes.
 simulation(vectors.twice vectors --seeds 1-2 --seconds 10 --twice)
 
 conclave_long_tests(simulate.layers.calm)

@@ -32,10 +32,10 @@ function(conclave_conformance name driver)
   set(${name} ${tests} PARENT_SCOPE)
 endfunction()
 
-# Each language calls the typed job of each. tests/go, tests/java and tests/node_client build the drivers.
+# Each language calls the typed job of each. The folders go, java and node of tests/libraries build the drivers.
 if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
-  set(go_driver ${CMAKE_CURRENT_BINARY_DIR}/go/driver)
-  set(node_package ${CMAKE_CURRENT_BINARY_DIR}/node_client/long)
+  set(go_driver ${CMAKE_CURRENT_BINARY_DIR}/libraries/go/driver)
+  set(node_package ${CMAKE_CURRENT_BINARY_DIR}/libraries/node/long)
   add_test(NAME conformance.across_languages WORKING_DIRECTORY ${PROJECT_SOURCE_DIR}/clients/python
     COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/clients/conformance/across_languages.py --conclave $<TARGET_FILE:conclave>
             --driver "env PYTHONPATH=src /usr/bin/python3 -B tests/driver.py threads"

@@ -59,7 +59,7 @@ class Rules(unittest.TestCase):
         self.assertFalse(problems, "\n".join(["See tests/harness/README.md.", *problems]))
 
     def test_each_breach_is_found(self):
-        path = ROOT / "tests/model/new_test.py"
+        path = ROOT / "tests/consensus/model/new_test.py"
         for text in "sys.path += []", "def wait_until(what):", "urllib.request.urlopen(url)", "setpriv --pdeathsig KILL":
             self.assertEqual(len(repetitions(path, text)), 1, text)
         for text in "import cluster", "from harness.wait import Timeout", "import conclave":

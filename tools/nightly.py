@@ -37,7 +37,7 @@ SLICES = 8
 THREADED_FOLDERS = ("cli", "client", "net", "server")
 # Between them, these use every thread of a server: the log, snapshots, backups, TLS, passwords and the history.
 FEW_SERVER_TESTS = ("commands.history", "interop.access.Verbs", "interop.etcdctl.LeaderKilledTls", "interop.membership.Replace",
-                    "oncall.backup", "python_client.conformance.threads.Faults")
+                    "operations.backup", "python_client.conformance.threads.Faults")
 # What `make release-check` runs, by the beginnings of the steps' names. It must fit into six hours on two cores.
 RELEASE_STEPS = ("tests.seeds", "tests.others", "search", "asan.wal", "asan.raft", "asan.keyspace", "fuzz.wal", "power-cuts", "cold-demo",
                  "instructions",
@@ -94,7 +94,7 @@ def all_steps() -> Iterator[Step]:
     for number in range(1, SLICES + 1):
         yield Step(f"tests.seeds.{number}", f"./test --nightly --no-skips -R '^simulate' -I {number},,{SLICES}", code_below("sim"))
     yield Step("tests.others", "./test --nightly --no-skips -E '^simulate'", ALL_CODE)
-    yield Step("search", "make search", (*code_below("raft"), "tests/search/"))
+    yield Step("search", "make search", (*code_below("raft"), "tests/consensus/search/"))
     yield Step("tidy", "make tidy", (*ALL_CODE, "bench/", "fuzz/", ".clang-format", ".clang-tidy"))
     yield from sanitizer_steps("asan")
     yield from sanitizer_steps("tsan")
@@ -111,7 +111,7 @@ def all_steps() -> Iterator[Step]:
     yield Step("old-tests", "make old-tests", ALL_CODE)
     yield Step("kubernetes", "make kubernetes", ALL_CODE)
     yield Step("control-plane", "make control-plane", ALL_CODE)
-    yield Step("helm", "make helm", (*BUILD_FILES, "deploy/", "src/cli/", "src/server/recovery/", "tests/harness/", "tests/kubernetes/",
+    yield Step("helm", "make helm", (*BUILD_FILES, "deploy/", "src/cli/", "src/server/recovery/", "tests/harness/", "tests/etcd/kubernetes/",
                                      "tests/releases.tsv", "tools/manifests.py"))
     yield Step("streams", "make streams", ALL_CODE)
     yield Step("virtual-threads", "make virtual-threads", ALL_CODE)

@@ -114,7 +114,7 @@ for_all() {
   # The client library as others find it, and a resource of its examples.
   need_command pkg-config pkgconf
   need_command sqlite3 sqlite3
-  # Other people's clients, for tests/interop.
+  # Other people's clients, for tests/etcd/interop.
   need_file /usr/lib/go/bin/go golang-go Go
   need_file /usr/share/gocode/src/go.etcd.io/etcd golang-etcd-server-dev "the sources of etcd's Go client"
   need_file /usr/lib/python3/dist-packages/etcd3/client.py python3-etcd3 python-etcd3
@@ -122,7 +122,7 @@ for_all() {
   need_header grpcpp/grpcpp.h libgrpc++-dev "gRPC for C++"
   need_command grpc_cpp_plugin protobuf-compiler-grpc
   need_command chromium chromium Chromium
-  # What checks the packages, in tests/packages. Installing systemd starts nothing and does not make it the init system.
+  # What checks the packages, in tests/packages/artifacts. Installing systemd starts nothing and does not make it the init system.
   need_command lintian lintian
   need_command skopeo skopeo
   need_command strace strace
@@ -206,7 +206,7 @@ unpack() { # PACKAGE PROGRAM [PACKAGE THAT IT NEEDS...]
 
 # Kubernetes' schemas, from PyPI. Like the servers above, it is tried once and its test is skipped without it.
 install_kubernetes_validate() {
-  local place=build/kubernetes-validate wanted=tests/packages/requirements.txt
+  local place=build/kubernetes-validate wanted=tests/packages/artifacts/requirements.txt
   if cmp -s $wanted $place/installed.txt || [ -e $place/not-fetched ]; then return 0; fi
   echo "setup: fetches kubernetes-validate into $place"
   mkdir -p $place

@@ -18,7 +18,7 @@ import (
 	"conclave.example/conclave/conclavetest"
 )
 
-// tests/service takes a service through outages, tuning and a deploy.
+// tests/libraries/frameworks takes a service through outages, tuning and a deploy.
 
 func newService(t *testing.T) *conclave.Service {
 	service := &conclave.Service{Config: server.Config(), Grace: time.Minute}

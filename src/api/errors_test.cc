@@ -1,6 +1,6 @@
 // Provokes each of etcd's errors and checks its code and exact text. These are not covered here:
 //
-// - Errors of access control are in access_test.cc, logins_test.cc and tests/access.
+// - Errors of access control are in access_test.cc, logins_test.cc and tests/server/access.
 // - "invalid client api version" never occurs, because no client version is refused.
 // - "cluster ID mismatch" occurs only between servers.
 // - The errors about a downgrade in progress never occur, because no downgrade ever starts.

@@ -1,4 +1,4 @@
-// tests/calendar compares thousands of expressions with another implementation.
+// tests/server/calendar compares thousands of expressions with another implementation.
 #include "calendar/recurrence.h"
 
 #include <gtest/gtest.h>

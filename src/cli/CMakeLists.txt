@@ -51,7 +51,7 @@ conclave_test(typed_times_test SOURCES history/typed_times_test.cc DEPENDS concl
 conclave_binary(conclave SOURCES main.cc DEPENDS conclave_commands conclave_load_generator conclave_allocator)
 conclave_link_optimised_first(conclave conclave)
 add_test(NAME conclave.inspect
-  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/operate/inspect_test.sh $<TARGET_FILE:conclave> ${CMAKE_SOURCE_DIR}/tests/compat/golden/1/log
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/operate/inspect_test.sh $<TARGET_FILE:conclave> ${CMAKE_SOURCE_DIR}/tests/formats/compat/golden/1/log
           ${CMAKE_CURRENT_BINARY_DIR}/inspect_test)
 add_test(NAME conclave.usage
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/usage_test.sh $<TARGET_FILE:conclave>)

@@ -5,7 +5,7 @@ conclave_library(conclave_session_core
 target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/include)
 
 # The C++ client library. It is installed as one archive that includes its internal dependencies, with the headers
-# of include/. tests/client builds programs against the installed copy.
+# of include/. tests/libraries/cpp_and_python builds programs against the installed copy.
 conclave_library(conclave_client
   SOURCES administration.cc claims/election.cc session/election_observers.cc claims/held.cc session/held_claims.cc session/held_state.cc
     claims/pending_claim.cc client.cc group/group.cc periodic/periodic.cc

@@ -1,4 +1,4 @@
-// Tests administrative calls against silent or misbehaving servers. tests/client/administration_test.cc tests them
+// Tests administrative calls against silent or misbehaving servers. tests/libraries/cpp_and_python/administration_test.cc tests them
 // against real servers.
 #include <gtest/gtest.h>
 

@@ -366,7 +366,7 @@ TEST_F(StoreTest, AnyDamageIsAGapAndNeverAWrongRecord) {
 
 // The files of version 1 were written once, by this test with CONCLAVE_REWRITE=1. Never write them again.
 TEST_F(StoreTest, WritesAndReadsTheFrozenFiles) {
-  const fs::path frozen = "../../tests/compat/golden/timeline-1";
+  const fs::path frozen = "../../tests/formats/compat/golden/timeline-1";
   const Record full{.kind = Kind::kTask,
                     .cause = Cause::kFailed,
                     .name = "emails/8f3a",

@@ -127,7 +127,7 @@ def check(path, files, show=lambda _transcript: None):
     began = time.monotonic()
     try:
         page = pages.parse(path.read_text())
-        go = current_go.find(ROOT / "tests/discovery/go") if "current Go" in page.options else None
+        go = current_go.find(ROOT / "tests/libraries/discovery/go") if "current Go" in page.options else None
         if page.steps:
             with REPOSITORY if "in the repository" in page.options else contextlib.nullcontext():
                 follow(page, files, show, go)

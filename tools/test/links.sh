@@ -15,4 +15,4 @@ for driver in build/release/driver-go "clients/java/tests/run.sh Driver"; do
   conform "$driver" --only-http1
 done
 
-tests/fleet/languages_test.py --native build/release/fleet_languages_worker --build build/release --bad-links --seconds 600
+tests/libraries/under_faults/languages_test.py --native build/release/fleet_languages_worker --build build/release --bad-links --seconds 600

@@ -13,5 +13,5 @@ for driver in build/release/driver-go "clients/java/tests/run.sh Driver"; do
 done
 
 for balancer in haproxy nginx; do
-  tests/fleet/languages_test.py --without c++ --build build/release --through $balancer
+  tests/libraries/under_faults/languages_test.py --without c++ --build build/release --through $balancer
 done

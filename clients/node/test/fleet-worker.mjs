@@ -1,4 +1,4 @@
-// The Node.js worker of tests/fleet/languages_test.py, which describes it: fleet-worker.mjs ENDPOINTS RESOURCE ID TTL_SECONDS
+// The Node.js worker of tests/libraries/under_faults/languages_test.py, which describes it: fleet-worker.mjs ENDPOINTS RESOURCE ID TTL_SECONDS
 import { writeSync } from "node:fs";
 import { createConnection } from "node:net";
 import { createInterface } from "node:readline";

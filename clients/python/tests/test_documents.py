@@ -153,7 +153,7 @@ def installed(tmp_path_factory):
     subprocess.run([sys.executable, "-B", ROOT / "tools/package/libraries.py", "--only", "python", folder], check=True, timeout=600)
     section = (ROOT / "docs/clients/python.md").read_text().partition("## Installing")[2]
     commands = re.search(r"```console\n(.*?)```", section, re.S)[1].replace("$ ", "")
-    # tests/packages installs the server's wheel too.
+    # tests/packages/artifacts installs the server's wheel too.
     commands = commands.replace("[server]", "")
     subprocess.run(["bash", "-ec", commands], cwd=folder, env=os.environ | {"PYTHONPATH": ""}, check=True, timeout=300)
     environment = folder / ".venv"

@@ -87,7 +87,7 @@ def test_every_enqueues_once_in_each_period_although_responses_are_lost(site, cl
         eventually(lambda: all(each.done() for each in running))
     assert [each.result() for each in running] == [None] * 4 and len(seen) == len(set(seen))
     name, _, start = seen[0].partition(":")
-    # tests/client/periodic_test.cc expects the same name.
+    # tests/libraries/cpp_and_python/periodic_test.cc expects the same name.
     assert name == "every-96b85a16" and int(start) % 200 == 0 and int(start) <= time.time() * 1000
 
 

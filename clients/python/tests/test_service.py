@@ -1,4 +1,4 @@
-"""The service's stops and failures. tests/service takes whole processes through a deploy."""
+"""The service's stops and failures. tests/libraries/frameworks takes whole processes through a deploy."""
 import asyncio
 import concurrent.futures
 import contextlib

@@ -1,5 +1,5 @@
 // Access control over time: servers that lag, rules that change under calls and streams, and sessions. What each method
-// needs is tested by tests/access.
+// needs is tested by tests/server/access.
 #include "api/testing/access.h"
 
 #include <algorithm>

@@ -337,7 +337,7 @@ TEST(OneTeam, HasACaseForEveryMethod) {
 TEST(OneTeam, NeitherChangesNorSeesWhatOthersOwn) {
   constexpr int kRounds = 15;
   std::vector<Case> cases = all_cases();
-  // Only a server process answers these two. They tell of servers, and tests/access checks who may call them.
+  // Only a server process answers these two. They tell of servers, and tests/server/access checks who may call them.
   std::erase_if(cases, [](const Case& each) {
     return each.path == "/conclave.v1.Cluster/Status" || each.path == "/conclave.v1.Cluster/Log";
   });

@@ -7,7 +7,7 @@
 namespace conclave::cli {
 namespace {
 
-// tests/commands/help_test.py checks that every command has an example, and that the examples use real flags.
+// tests/cli/help_test.py checks that every command has an example, and that the examples use real flags.
 constexpr Example kExamples[] = {
     {"", "Start a throw-away cluster of three servers", "conclave dev"},
     {"", "Run a job on one machine at a time", "conclave lock backup -- ./backup.sh"},

@@ -1,4 +1,4 @@
-// Tests how commands are started and ended, on real processes. tests/commands/supervision_test.py covers the verbs.
+// Tests how commands are started and ended, on real processes. tests/cli/supervision_test.py covers the verbs.
 #include <gtest/gtest.h>
 
 #include <fcntl.h>

@@ -17,7 +17,7 @@
 //                    without it.
 //
 // The class does no IO and reads no clock. The server and the simulator each give it a FormationHost, and there is one
-// instance per process. tests/model/formation.pml is a model of the rules that keep histories apart.
+// instance per process. tests/consensus/model/formation.pml is a model of the rules that keep histories apart.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// This converts messages for tests/client/codecs_test.py, which describes it.
+// This converts messages for tests/libraries/cpp_and_python/codecs_test.py, which describes it.
 package main
 
 import (

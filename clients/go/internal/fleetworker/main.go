@@ -1,4 +1,4 @@
-// Fleetworker is the Go worker of tests/fleet/languages_test.py: fleetworker ENDPOINTS RESOURCE ID TTL_SECONDS
+// Fleetworker is the Go worker of tests/libraries/under_faults/languages_test.py: fleetworker ENDPOINTS RESOURCE ID TTL_SECONDS
 //
 // Until it is killed, it competes for a lock, serves a pool and works on a queue, and shows each token to the resource.
 // Its input makes it unwell.

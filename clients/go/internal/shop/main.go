@@ -1,4 +1,4 @@
-// Command shop is the service of tests/service/deploy_test.py. The short timeout only shortens the test's outage.
+// Command shop is the service of tests/libraries/frameworks/deploy_test.py. The short timeout only shortens the test's outage.
 package main
 
 import (

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// tests/client/codecs_test.py compares valid messages with protobuf's own codecs.
+// tests/libraries/cpp_and_python/codecs_test.py compares valid messages with protobuf's own codecs.
 
 func TestMalformedMessagesAreRefused(t *testing.T) {
 	for what, input := range map[string]string{

@@ -1,4 +1,4 @@
-// Contender runs a gocron scheduler for tests/go/adapters_test.py: contender ENDPOINTS locker|elector
+// Contender runs a gocron scheduler for tests/libraries/go/adapters_test.py: contender ENDPOINTS locker|elector
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Contender runs client-go's leader election for tests/go/adapters_test.py: contender ENDPOINTS NAME
+// Contender runs client-go's leader election for tests/libraries/go/adapters_test.py: contender ENDPOINTS NAME
 package main
 
 import (

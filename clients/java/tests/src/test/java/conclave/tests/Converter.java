@@ -9,7 +9,7 @@ import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.util.HexFormat;
 
-/** Converts messages for tests/client/codecs_test.py, which describes it. */
+/** Converts messages for tests/libraries/cpp_and_python/codecs_test.py, which describes it. */
 final class Converter {
   private Converter() {}
 

@@ -35,7 +35,7 @@ import java.util.logging.LogRecord;
 import java.util.logging.Logger;
 import java.util.stream.IntStream;
 
-/** The Java worker of tests/fleet/languages_test.py, which describes it: FleetWorker ENDPOINTS RESOURCE ID TTL_SECONDS. */
+/** The Java worker of tests/libraries/under_faults/languages_test.py, which describes it: FleetWorker ENDPOINTS RESOURCE ID TTL_SECONDS. */
 final class FleetWorker {
   private static final Duration STEP = Duration.ofMillis(50);
   private static final Duration HEAP_FULL = Duration.ofSeconds(6);

@@ -39,7 +39,7 @@ import org.junit.jupiter.api.extension.RegisterExtension;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.context.support.GenericApplicationContext;
 
-/** tests/service takes a service through outages, tuning and a deploy. */
+/** tests/libraries/frameworks takes a service through outages, tuning and a deploy. */
 class ServiceTest {
   @RegisterExtension
   static final ConclaveExtension conclave = new ConclaveExtension();

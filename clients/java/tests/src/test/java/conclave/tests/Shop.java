@@ -13,7 +13,7 @@ import java.io.FileOutputStream;
 import java.io.IOException;
 import java.time.Duration;
 
-/** The service of tests/service/deploy_test.py. The short timeout only shortens the test's outage. */
+/** The service of tests/libraries/frameworks/deploy_test.py. The short timeout only shortens the test's outage. */
 final class Shop {
   private Shop() {}
 

@@ -1,1 +1,0 @@
-../../examples/fencing/fenced_s3.py

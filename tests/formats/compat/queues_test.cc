@@ -1,0 +1,79 @@
+// The keys and records of queues, as frozen with feature level 4.
+#include <gtest/gtest.h>
+
+#include "coordination/work/pool_records.h"
+#include "coordination/work/queue_records.h"
+#include "coordination/work/task_attachments.h"
+#include "tests/formats/compat/golden.h"
+
+namespace conclave::compat {
+namespace {
+
+using coordination::ConsumerRecord;
+using coordination::TaskRecord;
+
+const std::string kQueues = "4/queues.txt";
+const ConsumerRecord kConsumer{.capacity = 8, .once = true, .worker = "w1", .queues = {"urgent", "emails"}};
+const TaskRecord kTask{.created = Revision(17), .attempts = 3, .error = "no such address"};
+
+TEST(Queues, AreWrittenAsTheyWere) {
+  expect_golden_text(kQueues, "Keys and records of queues: docs/internals/coordination.md",
+                     {{"queue-key", coordination::queue_key("emails")},
+                      {"dead-queue", coordination::dead_letter_queue_name("emails")},
+                      {"consumer-key", coordination::consumer_record_key(LeaseId(0x1f))},
+                      {"task-key", coordination::task_record_key("emails", "8f3a")},
+                      {"later-key", coordination::delay_record_key("emails", "8f3a")},
+                      {"handed-out-key", std::string(coordination::kQueueSequencerRecordKey)},
+                      {"consumer", coordination::encode(kConsumer)},
+                      {"task", coordination::encode(kTask)},
+                      {"later", coordination::encode_delay_record(Revision(17))}});
+}
+
+TEST(Queues, WhatWasWrittenIsRead) {
+  const auto golden = read_golden_text(kQueues);
+  ConsumerRecord consumer;
+  ASSERT_TRUE(coordination::decode(golden.at("consumer"), consumer));
+  EXPECT_EQ(consumer, kConsumer);
+  TaskRecord task;
+  ASSERT_TRUE(coordination::decode(golden.at("task"), task));
+  EXPECT_EQ(task, kTask);
+  EXPECT_EQ(coordination::decode_delay_record(golden.at("later")), Revision(17));
+  std::string later = golden.at("task");
+  later[0] = 3;
+  EXPECT_FALSE(coordination::decode(later, task)) << "of a later version";
+}
+
+TEST(Queues, TheRecordsOfLevel10StayAsTheyWere) {
+  const std::string file = "10/workers.txt";
+  const TaskRecord task{
+      .attempts = 3, .error = "busy", .as_of = Revision(17), .shared_loss_count = 2, .is_postponed = true};
+  expect_golden_text(file, "A task's record, and the mark of a worker that is away: docs/internals/coordination.md",
+                     {{"task", encode(task)}, {"away-key", coordination::away_record_key(LeaseId(171))}});
+  TaskRecord read;
+  ASSERT_TRUE(decode(read_golden_text(file).at("task"), read));
+  EXPECT_EQ(read, task);
+}
+
+TEST(Queues, TheRecordsOfLevel12StayAsTheyWere) {
+  const std::string file = "12/jobs.txt";
+  const TaskRecord task{.attempts = 3, .as_of = Revision(17), .stack_trace = coordination::StackTrace::kDropped};
+  const ConsumerRecord consumer{.capacity = 8, .worker = "w1", .queues = {"a", "b"}, .takes_turns = true};
+  coordination::Headers headers;
+  headers.Add()->set_name("traceparent");
+  headers[0].set_value("00-1");
+  const coordination::TaskName name{.queue = "emails", .task = "8f3a"};
+  coordination::CommandBuilder command;
+  add_headers(name, coordination::encode_headers(headers), command);
+  add_stack_trace(name, "at send()", command);
+  add_result(name, {.value = "42"}, 1000, command);
+  expect_golden_text(file,
+                     "Records of tasks, and a command that writes their attachments: docs/internals/coordination.md",
+                     {{"task", encode(task)}, {"consumer", encode(consumer)}, {"attachments", command.build()}});
+  TaskRecord read_task;
+  EXPECT_TRUE(decode(read_golden_text(file).at("task"), read_task) && read_task == task);
+  ConsumerRecord read_consumer;
+  EXPECT_TRUE(decode(read_golden_text(file).at("consumer"), read_consumer) && read_consumer == consumer);
+}
+
+}  // namespace
+}  // namespace conclave::compat

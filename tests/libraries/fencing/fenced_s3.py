@@ -1,0 +1,1 @@
+../../../examples/fencing/fenced_s3.py

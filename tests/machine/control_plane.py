@@ -1,1 +1,0 @@
-../kubernetes/control_plane.py

@@ -1,0 +1,1 @@
+../../etcd/kubernetes/control_plane.py

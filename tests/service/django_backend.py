@@ -1,1 +1,0 @@
-../../examples/django_backend.py
