@@ -43,6 +43,7 @@ find_package(CLI11 REQUIRED)
 if(CONCLAVE_TESTS)
   find_package(GTest REQUIRED)
   enable_testing()
+  set_property(DIRECTORY APPEND PROPERTY TEST_INCLUDE_FILES ${PROJECT_SOURCE_DIR}/cmake/python_path.cmake)
   include(cmake/tiers.cmake)
 endif()
 

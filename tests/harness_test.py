@@ -37,13 +37,15 @@ def repetitions(path, text):
 
 
 def lost_imports(path, text):
-    """A module is found beside the file, or beside the file's package."""
+    """A module is found beside the file, or beside the file's package. Below tests/, PYTHONPATH has the harness."""
     folder = path.parent.parent if (path.parent / "__init__.py").exists() else path.parent
     known = {*sys.stdlib_module_names, *INSTALLED, *(["conclave"] if folder.is_relative_to(ROOT / "clients/python") else [])}
     names = {alias.name if isinstance(node, ast.Import) else node.module for node in ast.walk(ast.parse(text))
              if isinstance(node, ast.Import | ast.ImportFrom) for alias in node.names}
 
     def is_found(name):
+        if name == "harness" and folder.is_relative_to(ROOT / "tests"):
+            return True
         if name in LINKS:
             return (folder / name).resolve() == LINKS[name]
         return (folder / f"{name}.py").exists() or (folder / name / "__init__.py").exists()
@@ -59,7 +61,7 @@ class Rules(unittest.TestCase):
         self.assertFalse(problems, "\n".join(["See tests/harness/README.md.", *problems]))
 
     def test_each_breach_is_found(self):
-        path = ROOT / "tests/consensus/model/new_test.py"
+        path = ROOT / "tools/lint/new_test.py"
         for text in "sys.path += []", "def wait_until(what):", "urllib.request.urlopen(url)", "setpriv --pdeathsig KILL":
             self.assertEqual(len(repetitions(path, text)), 1, text)
         for text in "import cluster", "from harness.wait import Timeout", "import conclave":

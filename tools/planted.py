@@ -131,7 +131,7 @@ def build(targets: set[str], jobs: int) -> None:
 def run(finder: str, number: int, says: str = "") -> tuple[str, float]:
     """"failed" if the finder fails, as it must with a bug; "passed"; or "broke" or "timed out", which show nothing by themselves."""
     begin = time.monotonic()
-    environment = os.environ | {"CONCLAVE_PLANTED": str(number)}
+    environment = os.environ | {"CONCLAVE_PLANTED": str(number), "PYTHONPATH": str(ROOT / "tests")}
     try:
         program, *words = finder.split()
         path = (ROOT if "/" in program else BUILD) / program
