@@ -9,7 +9,7 @@ string(REGEX MATCHALL "[A-Z][A-Za-z0-9]*" conformance_classes "${conformance_cla
 if(NOT Faults IN_LIST conformance_classes)
   message(FATAL_ERROR "${conformance_runner} no longer lists its classes in __all__")
 endif()
-# `make links` runs this one.
+# `make nightly ONLY=links` runs this one.
 list(REMOVE_ITEM conformance_classes LongLinks)
 
 # conclave_conformance(NAME DRIVER [FLAGS flag ...] [WITHOUT class ...]) adds the tests NAME.CLASS, and lists them in the variable NAME.

@@ -69,11 +69,11 @@ class Releases(unittest.TestCase):
 
     def test_no_script_names_the_commit_of_a_release(self) -> None:
         patterns = [f"-e{release.commit[:7]}" for release in RELEASES]
-        scripts = "*.py", "*.sh", "*.yml", "*.cmake", "*CMakeLists.txt", "Makefile", ".ci/run"
+        scripts = "*.py", "*.sh", "*.yml", "*.cmake", "*CMakeLists.txt", "Makefile", "*.mk", ".ci/run"
         found = subprocess.run(["git", "grep", *patterns, "--", *scripts], cwd=ROOT, capture_output=True, text=True, check=False)
         self.assertEqual(found.stderr, "")
         # The linter's base commit happens to be a release, and must not follow the table.
-        lines = [line for line in found.stdout.splitlines() if not line.startswith(("tools/lint_cpp.py:", "Makefile:## make tidy"))]
+        lines = [line for line in found.stdout.splitlines() if not line.startswith(("tools/lint_cpp.py:", "tools/steps.mk:# tidy"))]
         self.assertEqual(lines, [], "take the commit from harness.releases")
 
 

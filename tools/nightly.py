@@ -29,7 +29,8 @@ from check_dependencies import ALLOWED
 from soak import seconds
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-BUILD_FILES = ("CMakeLists.txt", "CMakePresets.json", "Makefile", "cmake/", "proto/", "tools/configure.sh")
+BUILD_FILES = ("CMakeLists.txt", "CMakePresets.json", "Makefile", "cmake/", "proto/", "tools/configure.sh", "tools/steps.mk")
+MAKE = "make -f tools/steps.mk"
 ALL_CODE = (*BUILD_FILES, "clients/", "deploy/", "examples/", "packaging/", "sim/", "src/", "tests/", "tools/")
 # The full ranges of seeds, and the tests of tests/ under a sanitizer, each take about an hour. They run in slices, so that
 # an interruption or a failure loses little.
@@ -82,54 +83,55 @@ def sanitizer_steps(preset: str) -> Iterator[Step]:
     if preset == "asan":
         folders |= {"sim": code_below("sim"), "fuzz": (*code_below("server"), "fuzz/")}
     for folder, inputs in folders.items():
-        yield Step(f"{preset}.{folder.removeprefix('src/')}", f"make {preset} FOLDER={folder}", inputs)
+        yield Step(f"{preset}.{folder.removeprefix('src/')}", f"{MAKE} {preset} FOLDER={folder}", inputs)
     # make turns $$ into $.
     few = shlex.quote(f"-R '^({'|'.join(FEW_SERVER_TESTS)})$$'")
-    yield Step(f"{preset}.real_servers", f"make {preset} FOLDER=tests TARGETS=conclave CTEST={few}", ALL_CODE)
+    yield Step(f"{preset}.real_servers", f"{MAKE} {preset} FOLDER=tests TARGETS=conclave CTEST={few}", ALL_CODE)
     for number in range(1, SLICES + 1):
-        yield Step(f"{preset}.tests.{number}", f"make {preset} FOLDER=tests CTEST='-I {number},,{SLICES}'", ALL_CODE)
+        yield Step(f"{preset}.tests.{number}", f"{MAKE} {preset} FOLDER=tests CTEST='-I {number},,{SLICES}'", ALL_CODE)
 
 
 def all_steps() -> Iterator[Step]:
     for number in range(1, SLICES + 1):
         yield Step(f"tests.seeds.{number}", f"./test --nightly --no-skips -R '^simulate' -I {number},,{SLICES}", code_below("sim"))
     yield Step("tests.others", "./test --nightly --no-skips -E '^simulate'", ALL_CODE)
-    yield Step("search", "make search", (*code_below("raft"), "tests/consensus/search/"))
-    yield Step("tidy", "make tidy", (*ALL_CODE, "bench/", "fuzz/", ".clang-format", ".clang-tidy"))
+    yield Step("search", f"{MAKE} search", (*code_below("raft"), "tests/consensus/search/"))
+    yield Step("tidy", f"{MAKE} tidy", (*ALL_CODE, "bench/", "fuzz/", ".clang-format", ".clang-tidy"))
     yield from sanitizer_steps("asan")
     yield from sanitizer_steps("tsan")
     for group in sorted(ROOT.glob("tests/planted/*.toml")):
-        yield Step(f"planted.{group.stem}", f"make planted ONLY={group.stem}", ALL_CODE)
-    yield Step("digests", "make digests", (*code_below("sim"), "tools/test/digests.sh"))
+        yield Step(f"planted.{group.stem}", f"{MAKE} planted ONLY={group.stem}", ALL_CODE)
+    yield Step("digests", f"{MAKE} digests", (*code_below("sim"), "tools/test/digests.sh"))
     for target in sorted(ROOT.glob("fuzz/fuzz_*.cc")):
         inputs = (*code_below("server"), "fuzz/", "tools/test/fuzz.sh")
-        yield Step(target.stem.replace("_", ".", 1), f"make fuzz ONLY={target.stem}", inputs)
-    yield Step("cold-demo", "make cold-demo", (*ALL_CODE, "demo"))
-    yield Step("instructions", "make instructions", (*code_below("api"), "bench/bench_instructions.cc", "bench/instructions.py",
-                                                     "bench/instructions.tsv"))
-    yield Step("upgrade", "make upgrade", ALL_CODE)
-    yield Step("old-tests", "make old-tests", ALL_CODE)
-    yield Step("kubernetes", "make kubernetes", ALL_CODE)
-    yield Step("control-plane", "make control-plane", ALL_CODE)
-    yield Step("helm", "make helm", (*BUILD_FILES, "deploy/", "src/cli/", "src/server/recovery/", "tests/harness/", "tests/etcd/kubernetes/",
-                                     "tests/releases.tsv", "tools/manifests.py"))
-    yield Step("streams", "make streams", ALL_CODE)
-    yield Step("virtual-threads", "make virtual-threads", ALL_CODE)
-    yield Step("links", "make links", ALL_CODE)
-    yield Step("year", "make year", ALL_CODE)
-    yield Step("fencing", "make fencing", ALL_CODE)
-    yield Step("frameworks", "make frameworks", ALL_CODE)
-    yield Step("npm", "make npm-test", (*ALL_CODE, "docs/clients/node.md", "docs/operate/install.md"))
-    yield Step("btrfs", "make btrfs", ALL_CODE)
-    yield Step("arm64", "make arm64-test", ALL_CODE)
-    yield Step("hostile", "make hostile", ALL_CODE)
-    yield Step("endurance", "make endurance", ALL_CODE)
-    yield Step("old-age", "make old-age", ALL_CODE)
-    yield Step("team-manual", "make team-manual", (*ALL_CODE, "docs/use/"))
-    yield Step("machine", "make machine", ALL_CODE)
-    yield Step("power-cuts", "make power-cuts", ALL_CODE)
-    yield Step("pods", "make pods", ALL_CODE)
-    yield Step("plain", "make plain", (*ALL_CODE, "bench/", "fuzz/"))
+        yield Step(target.stem.replace("_", ".", 1), f"{MAKE} fuzz ONLY={target.stem}", inputs)
+    yield Step("cold-demo", f"{MAKE} cold-demo", (*ALL_CODE, "demo"))
+    yield Step("instructions", f"{MAKE} instructions", (*code_below("api"), "bench/bench_instructions.cc", "bench/instructions.py",
+                                                        "bench/instructions.tsv"))
+    yield Step("upgrade", f"{MAKE} upgrade", ALL_CODE)
+    yield Step("old-tests", f"{MAKE} old-tests", ALL_CODE)
+    yield Step("differential", f"{MAKE} differential", ALL_CODE)
+    yield Step("kubernetes", f"{MAKE} kubernetes", ALL_CODE)
+    yield Step("control-plane", f"{MAKE} control-plane", ALL_CODE)
+    yield Step("helm", f"{MAKE} helm", (*BUILD_FILES, "deploy/", "src/cli/", "src/server/recovery/", "tests/harness/",
+                                        "tests/etcd/kubernetes/", "tests/releases.tsv", "tools/manifests.py"))
+    yield Step("streams", f"{MAKE} streams", ALL_CODE)
+    yield Step("virtual-threads", f"{MAKE} virtual-threads", ALL_CODE)
+    yield Step("links", f"{MAKE} links", ALL_CODE)
+    yield Step("year", f"{MAKE} year", ALL_CODE)
+    yield Step("fencing", f"{MAKE} fencing", ALL_CODE)
+    yield Step("frameworks", f"{MAKE} frameworks", ALL_CODE)
+    yield Step("npm", f"{MAKE} npm-test", (*ALL_CODE, "docs/clients/node.md", "docs/operate/install.md"))
+    yield Step("btrfs", f"{MAKE} btrfs", ALL_CODE)
+    yield Step("arm64", f"{MAKE} arm64-test", ALL_CODE)
+    yield Step("hostile", f"{MAKE} hostile", ALL_CODE)
+    yield Step("endurance", f"{MAKE} endurance", ALL_CODE)
+    yield Step("old-age", f"{MAKE} old-age", ALL_CODE)
+    yield Step("team-manual", f"{MAKE} team-manual", (*ALL_CODE, "docs/use/"))
+    yield Step("machine", f"{MAKE} machine", ALL_CODE)
+    yield Step("power-cuts", f"{MAKE} power-cuts", ALL_CODE)
+    yield Step("pods", f"{MAKE} pods", ALL_CODE)
+    yield Step("plain", f"{MAKE} plain", (*ALL_CODE, "bench/", "fuzz/"))
 
 
 def describe_compilers() -> str:

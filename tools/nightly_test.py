@@ -165,11 +165,11 @@ class Inputs(unittest.TestCase):
             self.assertTrue(any(step.startswith(name) for step in steps), name)
 
     def test_each_step_names_only_real_files_and_targets(self):
-        targets = re.findall(r"^([a-z0-9 -]+):", (nightly.ROOT / "Makefile").read_text(), re.MULTILINE)
+        targets = re.findall(r"^([a-z0-9 -]+):", (nightly.ROOT / "tools/steps.mk").read_text(), re.MULTILINE)
         for step in nightly.all_steps():
             self.assertEqual([name for name in step.inputs if not (nightly.ROOT / name).exists()], [], step.name)
             if step.command.startswith("make "):
-                self.assertIn(step.command.split()[1], " ".join(targets).split())
+                self.assertIn(step.command.split()[3], " ".join(targets).split())
 
     def test_the_few_tests_of_real_servers_exist(self):
         listed = subprocess.check_output(["ctest", "-N", "--test-dir", os.environ.get("BUILD", nightly.ROOT / "build/release")], text=True)

@@ -145,7 +145,7 @@ for_developer() {
   need_command ld.lld-19 lld-19
   need_file '/usr/lib/llvm-19/lib/clang/19/lib/*/libclang_rt.asan*.a' libclang-rt-19-dev "compiler-rt 19"
   need_file /usr/lib/llvm-19/bin/llvm-symbolizer llvm-19 "llvm-symbolizer 19"
-  # For `make instructions`.
+  # For `make nightly ONLY=instructions`.
   need_command valgrind valgrind
   # For `make compare`.
   need_command redis-benchmark redis-tools
@@ -357,7 +357,7 @@ if [ "$purpose" = developer ]; then
   # For `make compare`. Erlang is unpacked too, because its package starts epmd.
   unpack rabbitmq-server rabbitmq-server \
     erlang-{asn1,base,crypto,eldap,inets,mnesia,os-mon,parsetools,public-key,runtime-tools,ssl,syntax-tools,tools,xmerl}
-  # For `make streams`. The libraries that HAProxy needs differ between Debian's releases.
+  # For `make nightly ONLY=streams`. The libraries that HAProxy needs differ between Debian's releases.
   mapfile -t libraries < <(apt-cache depends haproxy libopentracing-c-wrapper0 2> /dev/null |
     awk '$1 == "Depends:" && $2 ~ /^lib(lua|opentracing|jemalloc)/ {print $2}')
   unpack haproxy haproxy "${libraries[@]}"

@@ -11,7 +11,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        only: [asan, tsan, planted, fuzz search instructions digests streams links plain tidy, tests kubernetes control-plane helm fencing frameworks, upgrade old-tests year btrfs arm64,
+        only: [asan, tsan, planted, fuzz search instructions digests streams links plain tidy, tests kubernetes control-plane helm fencing frameworks, upgrade old-tests differential year btrfs arm64,
                hostile endurance old-age cold-demo team-manual npm, machine power-cuts pods virtual-threads]
     timeout-minutes: 360
     runs-on: ubuntu-24.04

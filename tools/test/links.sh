@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The tests of the libraries on bad links that take too long for each commit. `make links` builds what they need.
+# The tests of the libraries on bad links that take too long for each commit. `make nightly ONLY=links` builds what they need.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

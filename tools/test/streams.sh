@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The tests of Go's and Java's two paths that take too long for each commit. `make streams` builds what they need.
+# The tests of Go's and Java's two paths that take too long for each commit. `make nightly ONLY=streams` builds what they need.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

@@ -1,4 +1,4 @@
-"""examples/fencing/postgresql.sql on a real PostgreSQL server, with holders of a real lock. `make fencing` runs it."""
+"""examples/fencing/postgresql.sql on a real PostgreSQL server, with holders of a real lock. `make nightly ONLY=fencing` runs it."""
 import concurrent.futures
 import contextlib
 import sys

@@ -1,4 +1,4 @@
-"""examples/fencing/fenced_s3.py on a real S3 server, SeaweedFS, with holders of a real lock. `make fencing` runs it."""
+"""examples/fencing/fenced_s3.py on a real S3 server, SeaweedFS, with holders of a real lock. `make nightly ONLY=fencing` runs it."""
 import concurrent.futures
 import contextlib
 import json

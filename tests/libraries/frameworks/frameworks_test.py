@@ -1,4 +1,4 @@
-"""The Python library in real Django, with PostgreSQL and its pool, and in FastAPI. `make frameworks` runs it."""
+"""The Python library in real Django, with PostgreSQL and its pool, and in FastAPI. `make nightly ONLY=frameworks` runs it."""
 import datetime
 import importlib
 import os

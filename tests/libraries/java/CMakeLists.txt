@@ -8,7 +8,7 @@ add_test(NAME java_client.build WORKING_DIRECTORY ${java_sources} COMMAND ${mave
 add_test(NAME java_client.junit WORKING_DIRECTORY ${java_sources}
   COMMAND ${CMAKE_COMMAND} -E env CONCLAVE_BINARY=$<TARGET_FILE:conclave> ${maven} surefire:test)
 conclave_conformance(java_client.conformance "${java_sources}/tests/run.sh Driver")
-# `make streams` runs the rest of the suite on this path.
+# `make nightly ONLY=streams` runs the rest of the suite on this path.
 add_test(NAME java_client.fallback
   COMMAND /usr/bin/python3 ${conformance_runner} --conclave $<TARGET_FILE:conclave>
           --driver "${java_sources}/tests/run.sh Driver" --only-http1 Path Primitives Keys)

@@ -107,7 +107,7 @@ class Installation(Project):
 
 
 class WithOthers(Project):
-    """These download other people's packages, so only `make npm-test` runs them."""
+    """These download other people's packages, so only `make nightly ONLY=npm` runs them."""
 
     def setUp(self) -> None:
         super().setUp()

@@ -1,4 +1,4 @@
-# Checks that a server under abusive load stays up and within its memory limits. `make hostile` also measures the
+# Checks that a server under abusive load stays up and within its memory limits. `make nightly ONLY=hostile` also measures the
 # effect on other clients.
 conclave_binary(hostile
   SOURCES hostile.cc

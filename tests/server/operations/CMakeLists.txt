@@ -41,7 +41,7 @@ set_tests_properties(operations.open_ports PROPERTIES TIMEOUT 600 SKIP_RETURN_CO
 if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
   add_test(NAME operations.low_space COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/low_space_test.py --conclave $<TARGET_FILE:conclave>)
   set_tests_properties(operations.low_space PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77)
-  # `make old-age` runs the whole year.
+  # `make nightly ONLY=old-age` runs the whole year.
   add_library(stepped_clock MODULE stepped_clock.cc)
   add_test(NAME operations.old_age
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/old_age_test.py --conclave $<TARGET_FILE:conclave> --days 31 --minutes 10)

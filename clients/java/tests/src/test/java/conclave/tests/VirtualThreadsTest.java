@@ -24,7 +24,7 @@ import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** The callers are virtual threads, and their two carriers are taken. `make virtual-threads` runs this. */
+/** The callers are virtual threads, and their two carriers are taken. `make nightly ONLY=virtual-threads` runs this. */
 @EnabledForJreRange(min = JRE.JAVA_21)
 class VirtualThreadsTest {
   @RegisterExtension
