@@ -143,7 +143,7 @@ class Inputs(unittest.TestCase):
         self.assertEqual(self.affected_by("cmake/Conclave.cmake"), {step.name for step in nightly.all_steps()})
 
     def test_every_step_names_a_target_of_the_makefile(self):
-        for command in {" ".join(step.command.split()[:2]) for step in nightly.all_steps() if step.command.startswith("make")}:
+        for command in {" ".join(step.command.split()[:4]) for step in nightly.all_steps() if step.command.startswith("make")}:
             with self.subTest(command):
                 done = subprocess.run([*command.split(), "--dry-run"], cwd=nightly.ROOT, capture_output=True, text=True, check=False)
                 self.assertEqual(done.returncode, 0, done.stderr)

@@ -15,7 +15,7 @@ from conclave._options import ClusterName, Endpoint, read_options
 LEADING = {"cluster_id": "1", "generation": "2", "has_leader": True}
 LEADERLESS = LEADING | {"has_leader": False}
 # Each server is the time that its answers take, and what they say.
-HEALTHY, SILENT, REFUSING = (0, LEADING), (math.inf, None), (0, None)
+HEALTHY, SILENT, REFUSING = (0, LEADING), (math.inf, {}), (0, {})
 
 
 @pytest.fixture

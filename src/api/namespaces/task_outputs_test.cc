@@ -269,7 +269,7 @@ TEST_F(TaskOutputsTest, AMoveCarriesThem) {
     facts.mutable_facts()->MergeFrom(page.facts());
     request.set_cursor(page.cursor());
   } while (!request.cursor().empty());
-  EXPECT_EQ(ask("PurgeSome", "name: 'a/q' forget_done: true"), "OK");
+  EXPECT_EQ(ask("PurgeSome", "queue: 'a/q' forget_done: true"), "OK");
   cluster_.advance(1s);
   EXPECT_EQ(records(), "");
 

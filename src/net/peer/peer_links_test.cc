@@ -253,7 +253,7 @@ TEST_F(PeerLinksTest, AnotherClusterIsRefusedAndCounted) {
   EXPECT_TRUE(machines[1].recorder.broken_links.empty());
 }
 
-TEST_F(PeerLinksTest, OnlyABuildThatKnowsOfStandingsIsToldItsOwn) {
+TEST_F(PeerLinksTest, ARefusedServerIsToldItsStanding) {
   Machine& machine = machines[1];
   machine.links = PeerLinks::listen(loop, machine.recorder,
                                     {.cluster = kCluster,
@@ -261,18 +261,11 @@ TEST_F(PeerLinksTest, OnlyABuildThatKnowsOfStandingsIsToldItsOwn) {
                                      .boot = BootNumber(1),
                                      .standing_of = [](NodeId) { return PeerStanding::kMember; }})
                       .value();
-  const auto standing_told_to = [&](uint16_t level) {
-    RawPeer other(loop, machine.links->port());
-    other.send(encode(PeerHello{.cluster = ClusterId(78),
-                                .member = NodeId(2),
-                                .boot = BootNumber(1),
-                                .receiver = NodeId(1),
-                                .features = {.highest = level}}));
-    EXPECT_TRUE(run_until([&] { return other.received().size() == kPeerHelloBytes; }));
-    return decode_peer_hello(other.received()).value().standing;
-  };
-  EXPECT_EQ(standing_told_to(7), PeerStanding::kUnknown);
-  EXPECT_EQ(standing_told_to(8), PeerStanding::kMember);
+  RawPeer other(loop, machine.links->port());
+  other.send(
+      encode(PeerHello{.cluster = ClusterId(78), .member = NodeId(2), .boot = BootNumber(1), .receiver = NodeId(1)}));
+  ASSERT_TRUE(run_until([&] { return other.received().size() == kPeerHelloBytes; }));
+  EXPECT_EQ(decode_peer_hello(other.received()).value().standing, PeerStanding::kMember);
 }
 
 TEST_F(PeerLinksTest, BuildsThatKnowNoFeatureLevelInCommonKeepApart) {

@@ -17,7 +17,7 @@ def main():
     findings = findings_with_commands((ROOT / "docs/operate/on-call.md").read_text())
     if not findings:
         return "on-call.md has no table of findings that this check can read"
-    tests = [name for file in ROOT.glob("tests/*/*_test.py") for name in re.findall(r"def test_advice_for_(\w+)", file.read_text())]
+    tests = [name for file in ROOT.glob("tests/**/*_test.py") for name in re.findall(r"def test_advice_for_(\w+)", file.read_text())]
     untested = sorted(name for name in findings if not any(f"{test}_".startswith(f"{name}_") for test in tests))
     return "\n".join(f"the advice for {name} has a command, but there is no test_advice_for_{name}" for name in untested) or None
 
