@@ -551,8 +551,6 @@ void ServerProcess::fetch_status(std::function<void(const v1::StatusResponse&)> 
   if (!leader.is_set() || leader == identity().node) return answer(view());
   status_exchange_->request_leader_view(loop_.now(), leader,
                                         [this, answer = std::move(answer)](std::optional<v1::StatusResponse> leaders) {
-                                          // A leader of an earlier release does not report the name.
-                                          if (leaders) leaders->set_cluster_name(served_cluster().name.text());
                                           answer(leaders ? *leaders : view());
                                         });
 }

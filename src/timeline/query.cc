@@ -106,7 +106,6 @@ std::string encode(const Query& query) {
   for (const uint64_t id : query.ids) writer.varint(id);
   writer.varint(query.readable ? 1 : 0);
   if (query.readable) writer.sized(query.readable->encode());
-  // An older build does not answer such a query, so its part of the history counts as a gap.
   if (!query.task.empty()) writer.sized(query.task);
   return out;
 }

@@ -16,7 +16,7 @@ constexpr std::chrono::milliseconds kPermitDurationDefault = std::chrono::minute
 constexpr std::chrono::milliseconds kPermitWaitMax = std::chrono::minutes(1);
 constexpr Duration kPermitRetryDelay = std::chrono::milliseconds(250);
 
-// Checks the feature level and the member on a current state.
+// Checks the member on a current state.
 template <class Request>
 class UpkeepCall : public UnaryCall {
  public:

@@ -27,7 +27,7 @@ namespace conclave::api {
 
 class Context;
 
-// The first byte of a frame with a query or its answer. Older builds ignore these frames.
+// The first byte of a frame with a query or its answer.
 inline constexpr char kTimelineFrame = 0x50;
 
 struct TimelineOptions {

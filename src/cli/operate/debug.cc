@@ -135,7 +135,7 @@ class Bundle {
     }
     v1::LogResponse log;
     const std::string log_error = ask(rpc::cluster::kLog.path, log);
-    // Older servers do not include their name in the log response, so fall back to the endpoint.
+    // A server that refuses its log does not tell its name, so fall back to the endpoint.
     std::string name = log.server().empty() ? endpoint.text() : log.server();
     for (const v1::ServerStatus& each : view.servers()) {
       if (!each.client_urls().empty() && each.client_urls(0).ends_with("/" + name)) name = each.name();

@@ -28,8 +28,7 @@ struct Arguments {
 void print(const v1::SettingsResponse& answer, bool json) {
   const v1::Settings& settings = answer.settings();
   const bool on = settings.clock_lease_reads();
-  // Older servers have a fixed timeout.
-  const uint32_t election_timeout_ms = settings.has_election_timeout_ms() ? settings.election_timeout_ms() : 1000;
+  const uint32_t election_timeout_ms = settings.election_timeout_ms();
   if (json) {
     print_json(Json::object({{"clock_lease_reads", on},
                              {"quota_bytes", json_number(settings.quota_bytes())},

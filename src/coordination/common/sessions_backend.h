@@ -31,7 +31,6 @@ class SessionsBackend {
   // only partly applied.
   [[nodiscard]] virtual const keyspace::View& view() const = 0;
   [[nodiscard]] virtual bool is_readable() const = 0;
-  // Returns the feature level that all servers of the cluster support (node/common/features.h).
   [[nodiscard]] virtual bool is_stopping() const { return false; }
   // Proposes a command that gives back or drains, and so meets no limit of a namespace.
   virtual void write(BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) = 0;

@@ -20,8 +20,7 @@
 namespace conclave::coordination {
 
 struct PassCursor {
-  // A pass goes through system records first, and then through keys. From feature level 12 on, a purge ends with the
-  // results.
+  // A pass goes through system records first, and then through keys. A purge ends with the results.
   enum class Phase : uint8_t { kRecords, kKeys, kResults, kDone };
 
   keyspace::ClusterHistory cluster;  // revisions mean nothing in another
@@ -29,7 +28,7 @@ struct PassCursor {
   Phase phase = Phase::kRecords;
   Revision created;  // among dead tasks, this comes before the name in their order
   std::string from;  // the name at which to go on. It has no prefix, so that no cursor leads out of its queue
-  // A purge that has had to skip tasks sweeps the keys again. Release 0.6 refuses a cursor that has either of these.
+  // A purge that has had to skip tasks sweeps the keys again.
   uint8_t sweep = 0;
   bool has_skipped = false;
 };

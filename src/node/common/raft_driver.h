@@ -41,7 +41,7 @@ class RaftDriver {
   [[nodiscard]] MemberStatus status_of(Instant now, NodeId member) const {
     return member_status(now, raft_, member, condition_of(member));
   }
-  // Returns what the member has last announced. Older builds announce nothing, and are taken to be healthy.
+  // Returns what the member has last announced. Until then it is taken to be healthy.
   [[nodiscard]] MemberCondition condition_of(NodeId member) const;
   [[nodiscard]] bool has_announced(NodeId member) const { return conditions_.contains(member); }
   // Returns whether this log is full, or so many others that no majority has space. Other writes would then use up the

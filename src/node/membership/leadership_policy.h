@@ -1,5 +1,5 @@
 // Moves leadership away from a server whose disk is full, that is shutting down or that has a permit to. Every server
-// announces whether it is willing to lead. Older builds announce nothing and are treated as willing.
+// announces whether it is willing to lead. One that has announced nothing is treated as willing.
 #pragma once
 
 #include <string>
@@ -28,7 +28,7 @@ class LeadershipPolicy {
   void on_role_changed(Instant now);
   void announce_if_due(Instant now);
   // Retries the transfer while this leader is unwilling to lead. It tries the voters in turn, because the last target
-  // may be down, or be an older build that does not announce its full disk. The backoff persists across terms: if all
+  // may be down, or its announcement of a full disk may have been lost. The backoff persists across terms: if all
   // disks are full, each new leader restarts the lease timers and so delays the expiries that free space.
   void transfer_if_due(Instant now);
 

@@ -18,7 +18,7 @@
 
 namespace conclave::server {
 
-// The first byte of a generation frame. Older builds ignore these frames, and are still accepted as peers.
+// The first byte of a generation frame.
 inline constexpr char kGenerationFrame = 0x45;
 
 // The contents of the file `generation`.

@@ -1,6 +1,6 @@
 // A presence frame tells a peer how the sender stands to it and to the cluster. Servers send it when a link comes up
 // and whenever it changes. A member also sends it right behind the hello of a link, so that it reaches even a server
-// that refuses the link (docs/internals/formats/peer.md). Earlier releases ignore the frame.
+// that refuses the link (docs/internals/formats/peer.md).
 #pragma once
 
 #include <cstdint>
@@ -43,7 +43,7 @@ struct Presence {
   Relation relation = Relation::kStranger;
   uint64_t generation = 0;  // zero if the sender has none
   std::optional<Prepared> prepared;
-  // node_id_of() the name under which the sender knows the receiver as a member. Zero if unknown, and before 0.5.
+  // node_id_of() the name under which the sender knows the receiver as a member. Zero if unknown.
   NodeId receiver_name;
   // What the sender knows the receiver to have stored. Only a greeting has it, and only since 0.7. Its `node` is unset.
   std::optional<DurableWatermark> watermark;

@@ -13,7 +13,7 @@ using node::StorageState;
 
 void report_storage_state(StorageState state, v1::ServerCondition& condition) {
   condition.set_storage(std::string(to_string(state)));
-  // Earlier releases read only this field, and must not rely on a server without room for a snapshot either.
+  // Whoever reads only this field must not rely on a server without room for a snapshot either.
   condition.set_disk_full(state == StorageState::kNoSnapshotRoom || state == StorageState::kLogFull);
 }
 

@@ -10,7 +10,6 @@
 namespace conclave::server {
 
 void report_storage_state(node::StorageState state, v1::ServerCondition& condition);
-// It also understands the report of an earlier release.
 [[nodiscard]] node::StorageState storage_state_of(const v1::ServerCondition& condition);
 [[nodiscard]] node::MemberStatus status_of(const v1::ServerStatus& server);
 [[nodiscard]] inline bool is_reliable(const v1::ServerStatus& server) {

@@ -18,7 +18,7 @@
 
 namespace conclave::server {
 
-// The first byte of a status frame. Older builds ignore these frames, and simply report no health.
+// The first byte of a status frame.
 inline constexpr char kConditionFrame = 0x44;
 
 inline constexpr Duration kConditionInterval = std::chrono::seconds(1);

@@ -20,7 +20,7 @@
 
 namespace conclave::server {
 
-// The first byte of a ping frame. Older builds ignore these frames, so no times are measured for them.
+// The first byte of a ping frame.
 inline constexpr char kPingFrame = 0x42;
 
 // This is etcd's interval. A ping that is still unanswered when the next one is sent is not counted.

@@ -71,7 +71,6 @@ class InitCall final : public net::CallHandler {
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };
 
-// Clients of release 0.2.0 and earlier recognize these texts by their first words.
 std::string why_not_ready(StartupWait waits_for, std::string_view server_name) {
   switch (waits_for) {
     case StartupWait::kNothing:
