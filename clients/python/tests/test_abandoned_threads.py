@@ -183,7 +183,7 @@ def test_a_cancellation_from_outside_reaches_the_thread(site, client, kind, to_t
     asyncio.run(main())
 
 
-@pytest.mark.parametrize("fan", ["gather", "anyio", "task group"])
+@pytest.mark.parametrize("fan", ["gather", "anyio", "task group", "wait_for"])
 @pytest.mark.parametrize("kind", ["lock", "term", "item"])
 def test_nothing_passes_on_when_one_of_two_threads_stops(site, client, step, kind, fan):
     client.create_pool("p", shards=1)
@@ -200,6 +200,8 @@ def test_nothing_passes_on_when_one_of_two_threads_stops(site, client, step, kin
             async with asyncio.TaskGroup() as group:
                 group.create_task(asyncio.to_thread(loop, held))
                 group.create_task(asyncio.to_thread(step.run))
+        elif fan == "wait_for":
+            await asyncio.gather(asyncio.to_thread(loop, held), asyncio.wait_for(asyncio.to_thread(step.run), 600))
         else:
             to_thread = asyncio.to_thread if fan == "gather" else anyio.to_thread.run_sync
             await asyncio.gather(to_thread(loop, held), to_thread(step.run))

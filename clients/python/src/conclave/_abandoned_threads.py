@@ -63,7 +63,8 @@ class _Call:
 def _is_awaited(future: asyncio.Future[Any]) -> bool:
     """Returns whether a task, gather(), wait() or the like waits for the future. asyncio has no public way to ask before Python 3.14."""
     return any(isinstance(getattr(callback, "__self__", None), asyncio.Task)
-               or getattr(callback, "__module__", None) in ("asyncio.tasks", "asyncio.taskgroups")
+               # The callback of wait_for() in Python 3.11 is a functools.partial.
+               or getattr(getattr(callback, "func", callback), "__module__", None) in ("asyncio.tasks", "asyncio.taskgroups")
                for callback, _ in getattr(future, "_callbacks", None) or ())
 
 
