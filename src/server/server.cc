@@ -64,7 +64,6 @@ constexpr Duration kCertificateCheckInterval = std::chrono::hours(24);
 // Exit codes from sysexits.h: EX_SOFTWARE and EX_UNAVAILABLE.
 constexpr int kDivergedExitCode = 70;
 constexpr int kOutdatedExitCode = 69;
-constexpr int kClientsShutOutExitCode = 64;
 
 RequestedIdentity requested_identity(const ServerOptions& options, const StartupPlan& plan, env::Random& random) {
   RequestedIdentity claim{.identity = {.node = node_id_of(options.name), .name = options.name},
@@ -138,7 +137,8 @@ class ServerProcess final : public Server,
 
   void stop_removed();
   void check_peer_refusals();
-  void finish_access_check(const Status& verdict);
+  void repeat_access_check();
+  void pass_access_check();
 
   void poll_monitors();
   void poll_memory();
@@ -146,6 +146,7 @@ class ServerProcess final : public Server,
   void feed_watchdog();
   [[nodiscard]] v1::ServerCondition condition() const;
   [[nodiscard]] v1::StatusResponse view();
+  void add_floor_finding(v1::StatusResponse& status) const;
   // Reports the leader's view of the cluster, or this server's own view if the leader does not respond.
   void fetch_status(std::function<void(const v1::StatusResponse&)> answer);
   [[nodiscard]] api::NetworkMetrics network_metrics() const;
@@ -174,6 +175,7 @@ class ServerProcess final : public Server,
   bool has_client_ports_ = false;
   bool is_access_check_deferred_ = false;
   bool had_empty_directory_ = false;
+  bool has_logged_shut_out_ = false;
   // These would start the replica, which publishes the client port, so they wait until that is open.
   std::vector<std::function<void()>> early_steps_;
   NodeId last_leader_;
@@ -345,7 +347,7 @@ node::Replica& ServerProcess::start_replica(node::RecoveredReplica found, Durati
   start_timeline(is_restored);
   // Only the founders of a cluster begin with its members.
   if (is_access_check_deferred_ && had_empty_directory_ && !replica_->raft().membership().members().empty())
-    finish_access_check({});
+    pass_access_check();
   replica_->start(loop_.now());
   poll_memory();
   if (!options_.backups.directory.empty()) {
@@ -397,6 +399,7 @@ api::ServiceOptions ServerProcess::service_options() {
   api.page_access = page_access_of(options_);
   api.on_forced_action = log_forced_action;
   api.access.refuses_anonymous = refuses_anonymous();
+  api.access.is_check_pending = [this] { return is_access_check_deferred_; };
   api.access.audit = log_audit;
   api.access.run_in_background = std::bind_front(&BackgroundThread::run, &background_);
   api.generation = [this] { return formation_->core().generation().record().number; };
@@ -438,15 +441,20 @@ void ServerProcess::check_peer_refusals() {
   loop_.call_at(loop_.now() + kRefusalCheckInterval, [this] { check_peer_refusals(); });
 }
 
-void ServerProcess::finish_access_check(const Status& verdict) {
-  is_access_check_deferred_ = false;
-  if (verdict) {
-    storage_->record_access_check();
-  } else if (refuses_anonymous()) {
-    log_error("clients_shut_out", verdict.error().message);
-    log_flush();
-    std::_Exit(kClientsShutOutExitCode);
+// A server that fails the check must not exit: it may be a voter by now, and the quorum may need it.
+void ServerProcess::repeat_access_check() {
+  if (has_access_control() || has_had_no_clients(replica_->keyspace())) return pass_access_check();
+  if (refuses_anonymous() && !std::exchange(has_logged_shut_out_, true)) {
+    log_error("clients_shut_out",
+              "serving no clients, because the cluster is in use without access control, and beyond loopback a caller "
+              "needs a login or a certificate. Set CONCLAVE_ALLOW_ANONYMOUS=true in the environment of every server, "
+              "or run `conclave auth init`");
   }
+}
+
+void ServerProcess::pass_access_check() {
+  is_access_check_deferred_ = false;
+  storage_->record_access_check();
 }
 
 // ---- Monitoring ----
@@ -546,12 +554,27 @@ v1::StatusResponse ServerProcess::view() {
                                         .is_short = memory_.pressure() != api::MemoryPressure::kNone}});
 }
 
+// The leader is of the previous release, and so does not know this finding.
+void ServerProcess::add_floor_finding(v1::StatusResponse& status) const {
+  v1::Finding& finding = *status.add_findings();
+  finding.set_name("feature_level_too_low");
+  finding.set_severity("critical");
+  finding.set_text(fmt::format("{} serves no clients, because the cluster's feature level is below {}", options_.name,
+                               kFeatureLevelMin));
+  finding.set_what_to_do(
+      "Run `conclave setting feature-level raise` on a server of 0.7, and upgrade or remove the members that are down "
+      "or "
+      "older.");
+}
+
 void ServerProcess::fetch_status(std::function<void(const v1::StatusResponse&)> answer) {
   const NodeId leader = replica_ ? replica_->raft().status().leader : NodeId();
   if (!leader.is_set() || leader == identity().node) return answer(view());
   status_exchange_->request_leader_view(loop_.now(), leader,
                                         [this, answer = std::move(answer)](std::optional<v1::StatusResponse> leaders) {
-                                          answer(leaders ? *leaders : view());
+                                          v1::StatusResponse status = leaders ? *std::move(leaders) : view();
+                                          if (replica_->is_stuck_below_floor(loop_.now())) add_floor_finding(status);
+                                          answer(status);
                                         });
 }
 
@@ -603,8 +626,7 @@ void ServerProcess::end_turn(Instant now) {
   peers_->links().flush();
   storage_->submit();
   if (service_ != nullptr) {
-    if (is_access_check_deferred_ && replica_->lag(now) != Duration::max())
-      finish_access_check(check_no_clients_are_shut_out(replica_->keyspace(), has_access_control()));
+    if (is_access_check_deferred_ && replica_->lag(now) != Duration::max()) repeat_access_check();
     service_->turn_end(now);
     state_change_logger_.poll(now, *replica_, service_->role(), service_->alarms().active());
   }

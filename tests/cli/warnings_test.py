@@ -7,7 +7,6 @@ import tomllib
 
 from harness import cluster, shell, suite
 from harness.codes import OK
-from harness.shell import wait_until
 
 RARELY = "0 9 29 2 *"
 

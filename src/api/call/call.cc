@@ -51,6 +51,14 @@ net::GrpcStatus shut_out_status(const net::ServerCall& wire, const Method& metho
   return net::as_etcd_error(wire, std::move(status));
 }
 
+// Every client takes "no leader" to mean that nothing was done, and goes on to its next server.
+net::GrpcStatus try_elsewhere_status(const net::ServerCall& wire, const Method& method, std::string_view why) {
+  if (!method.is_native()) return net::as_etcd_error(wire, status_of(ErrorId::kNoLeader));
+  v1::Error error = native_error(ErrorId::kNoLeader);
+  error.set_message(std::string(why));
+  return status_of(error);
+}
+
 size_t memory_bytes_of(ByteView message) {
   return sizeof(std::string) + message.size();
 }
@@ -337,6 +345,10 @@ void Call::on_message(ByteView message) {
   // This precedes the access check, because etcdctl takes a denied permission for health.
   if (is_etcd_health_check(method_, message) && !health_failure(context_).empty())
     return fail(keyspace::GrpcCode::kUnavailable, health_failure(context_));
+  if (is_shut_out() && awaits_access_check(context_))
+    return finish(try_elsewhere_status(*server_call_, method_, kClientsShutOutReason));
+  if (!method_.has(kOnLearners) && context_.replica().is_stuck_below_floor(context_.now()))
+    return finish(try_elsewhere_status(*server_call_, method_, kBelowFloorReason));
   if ((!held_requests_ || held_requests_->empty()) && !has_unverified_password()) {
     const access::Check check = check_access(message);
     if (check.allows()) return admit(message, check);

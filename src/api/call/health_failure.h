@@ -14,6 +14,16 @@ inline constexpr std::string_view kFilesLostReason = "files of the data director
 inline constexpr std::string_view kBelowFloorReason =
     "the cluster has not reached the feature level of 0.7. If this lasts, run `conclave setting feature-level raise` "
     "on a server of 0.7, and upgrade or remove the members that are down or older";
+inline constexpr std::string_view kClientsShutOutReason =
+    "this server has just joined, or its cluster is in use without access control. Beyond loopback, a caller needs a "
+    "login or a certificate. If this lasts, set CONCLAVE_ALLOW_ANONYMOUS=true in the environment of every server, or "
+    "run "
+    "`conclave auth init`";
+
+[[nodiscard]] inline bool awaits_access_check(Context& context) {
+  const AccessOptions& access = context.options().access;
+  return access.refuses_anonymous && access.is_check_pending && access.is_check_pending();
+}
 
 // It waits to hear from the other voters or, if it has lost its data, for the leader to admit it anew. An empty server
 // does not know its role yet, so it may be a voter.
@@ -29,10 +39,7 @@ inline constexpr std::string_view kBelowFloorReason =
 // ask, because a restart could destroy the last copy of the data.
 [[nodiscard]] inline std::string_view health_failure(Context& context) {
   if (context.replica().storage_state() == node::StorageState::kFilesLost) return kFilesLostReason;
-  // It exits if it then finds that it would turn the cluster's clients away (server/data/upgrade_check.h).
-  if (context.options().access.refuses_anonymous && !context.gate().rules().enabled() &&
-      context.replica().lag(context.now()) == Duration::max())
-    return "this server has just started, and has not caught up yet";
+  if (awaits_access_check(context)) return kClientsShutOutReason;
   if (is_starting_voter(context)) return "this server has just started, and does not count towards the quorum yet";
   // Otherwise the rise is under way, and the check's read waits for it.
   return context.replica().is_stuck_below_floor(context.now()) ? kBelowFloorReason : "";

@@ -44,6 +44,8 @@ struct AuditEvent {
 struct AccessOptions {
   // While access control is disabled, only the admin socket is served, apart from health checks and attempts to log in.
   bool refuses_anonymous = false;
+  // Whether the other servers may be serving such clients (server/data/upgrade_check.h). They are then sent there.
+  std::function<bool()> is_check_pending;
   // Runs `work` (a password hash) on another thread, and then `done` on the event loop unless the service has been
   // destroyed. The service submits one job at a time. If this is null, passwords are hashed on the event loop.
   std::function<void(std::function<void()> work, std::function<void()> done)> run_in_background;

@@ -10,9 +10,6 @@ namespace conclave::server {
 namespace {
 
 constexpr std::string_view kAccessCheckedFile = "access-checked";
-constexpr std::string_view kAnonymousClientsCure =
-    "To go on serving everybody, set CONCLAVE_ALLOW_ANONYMOUS=true in the environment of every server, which earlier "
-    "releases ignore. Remove it after `conclave auth init`, or once the servers have --client-ca";
 
 // The commit index on disk may lag, so all entries count.
 bool ends_with_access_control(const node::RecoveredReplica& replica) {
@@ -53,22 +50,16 @@ Status check_no_clients_are_shut_out(const std::string& path) {
   if (!disk || !has_served_anonymous_clients(**disk)) return {};
   return fail(ErrorCode::kInvalidArgument,
               "this server would turn its cluster's clients away: the data in {} is from an earlier release and has no "
-              "access control, and beyond loopback a caller needs a login or a certificate. The data is unchanged. {}",
-              path, kAnonymousClientsCure);
+              "access control, and beyond loopback a caller needs a login or a certificate. The data is unchanged. To "
+              "go on serving everybody, set CONCLAVE_ALLOW_ANONYMOUS=true in the environment of every server, which "
+              "earlier releases ignore. Remove it after `conclave auth init`, or once the servers have --client-ca",
+              path);
 }
 
 bool is_access_check_deferred(const DataDirectory& directory) {
   const Origin::Kind origin = directory.origin.kind;
   if (directory.doubt || (origin != Origin::Kind::kNone && origin != Origin::Kind::kFoundedAlone)) return false;
   return !directory.has_caught_up && !directory.disk->open(kAccessCheckedFile, {});
-}
-
-Status check_no_clients_are_shut_out(const keyspace::Keyspace& keyspace, bool has_access_control) {
-  if (has_access_control || keyspace.revision() <= Revision(1)) return {};
-  return fail(ErrorCode::kInvalidArgument,
-              "this server would turn its cluster's clients away: the cluster is in use without access control, and "
-              "beyond loopback a caller needs a login or a certificate. {}",
-              kAnonymousClientsCure);
 }
 
 Status record_access_check(env::Disk& disk) {

@@ -1,7 +1,8 @@
 // Keeps an upgrade from becoming an outage. Releases up to 0.7 served anonymous clients on a port on which this one
 // refuses them (plan.h). If a cluster relied on that, its servers would turn all clients away one after the other, and
 // each would look healthy. So such a server does not start, and its directory stays as the earlier release left it. A
-// server that joins with an empty directory, as when machines are replaced, exits once it has caught up and can tell.
+// server that joins with an empty directory, as when machines are replaced, runs, but is not ready and sends its
+// clients to the others.
 //
 // The empty file `access-checked` says that nobody relies on it: this build has founded or restored the cluster, or
 // has found access control enabled. Builds that do not know the file ignore it.
@@ -20,8 +21,9 @@ namespace conclave::server {
 
 // Returns whether the check has to wait until the server has caught up, because its directory does not show enough.
 [[nodiscard]] bool is_access_check_deferred(const DataDirectory& directory);
-// The deferred check. A cluster without any key has had no clients yet.
-[[nodiscard]] Status check_no_clients_are_shut_out(const keyspace::Keyspace& keyspace, bool has_access_control);
+[[nodiscard]] inline bool has_had_no_clients(const keyspace::Keyspace& keyspace) {
+  return keyspace.revision() <= Revision(1);
+}
 
 // For every server whose check is not deferred, once its directory is open. `has_passed` says whether it has passed.
 [[nodiscard]] Status record_access_check(const DataDirectory& directory, bool has_passed);

@@ -3,7 +3,8 @@
 
 helm_test.py [--conclave BINARY] [unittest's arguments]
 Takes helm and the control plane's programs from PATH, and ends with 77 without them. No kubelet runs the pods, and neither cert-manager
-nor the Prometheus Operator runs: their kinds accept any fields here. tests/packages/artifacts/kubernetes_test.py runs the default pods' commands.
+nor the Prometheus Operator runs: their kinds accept any fields here. tests/packages/artifacts/kubernetes_test.py runs the default
+pods' commands.
 """
 import json
 import pathlib

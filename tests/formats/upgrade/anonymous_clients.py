@@ -12,6 +12,7 @@ from upgrade import MixedCluster, build_of
 from harness.codes import PERMISSION, USAGE
 from harness.exposed import ExposedCluster, enter_own_network
 from harness.releases import commit_of
+from harness.wait import wait_until
 
 RELEASE = commit_of("0.7.0")  # the last one that served such clients by default
 CURE = {"CONCLAVE_ALLOW_ANONYMOUS": "true"}
@@ -32,6 +33,8 @@ def files_of(server):
 
 
 def expect_refusal_to_start(server, binary):
+    # Until a server has recorded that it has caught up, it counts as one that joins.
+    wait_until("it has caught up", lambda: not (server.data / "never-caught-up").exists())
     server.stop()
     before = files_of(server)
     server.binary = binary

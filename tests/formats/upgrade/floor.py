@@ -8,7 +8,8 @@ import sys
 from steps import Problem, expect, main
 from upgrade import MixedCluster, build_of
 
-from harness.calls import Refused, fetch, metrics
+from harness.calls import fetch, metrics
+from harness.codes import FALSE, UNAVAILABLE
 from harness.releases import RELEASES
 from harness.wait import wait_until
 
@@ -62,11 +63,10 @@ def through_the_previous_release(old, previous, new):
         cluster.replace(cluster.servers, previous)
         restart(first, new)
         wait_for_log(first, "event=feature_level_too_low")
-        try:
-            fetch(first, "/readyz")
+        if fetch(first, "/readyz").status == 200:
             raise Problem("a server below the floor is ready")
-        except Refused:
-            pass
+        expect(new, first, "doctor", code=FALSE, says="serves no clients")
+        expect(new, first, "queue", "create", "jobs", code=UNAVAILABLE, says="feature-level raise")
         expect(previous, second, "setting", "feature-level", "raise")
         cluster.wait_healthy()
         expect(new, first, "kv", "get", "key", says="value")

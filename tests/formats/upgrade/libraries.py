@@ -15,4 +15,5 @@ PYTHON = f"env PYTHONPATH={ROOT}/clients/python/src /usr/bin/python3 {ROOT}/clie
 old = build_of(LAST_RELEASE.commit)
 for driver in ROOT / "build/release/client_conformance_driver", f"{PYTHON} threads":
     subprocess.run([ROOT / "clients/conformance/runner.py", "--driver", driver, "--old-conclave", old, "Upgrade"], check=True)
-subprocess.run([ROOT / "tests/libraries/under_faults/languages_test.py", "--without", "c++", "--build", ROOT / "build/release", "--conclave", old], check=True)
+subprocess.run([ROOT / "tests/libraries/under_faults/languages_test.py", "--without", "c++", "--build", ROOT / "build/release",
+                "--conclave", old], check=True)

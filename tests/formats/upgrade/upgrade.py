@@ -275,7 +275,8 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--from", dest="before", default=LAST_RELEASE.commit, help="the commit whose servers are replaced")
     parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="this build")
-    parser.add_argument("--holder", default=str(ROOT / "build/release/client_holder"), help="the binary of tests/libraries/cpp_and_python/holder.cc")
+    parser.add_argument("--holder", default=str(ROOT / "build/release/client_holder"),
+                        help="the binary of tests/libraries/cpp_and_python/holder.cc")
     problems = run(parser.parse_args())
     for problem in problems:
         print(problem)

@@ -41,7 +41,8 @@ class Library(unittest.TestCase):
     def test_three_copies_of_a_service_survive_a_deploy(self) -> None:
         with tempfile.TemporaryDirectory() as directory:
             go(CLIENT, "build", "-race", "-o", directory, "./internal/shop")
-            subprocess.run([sys.executable, "-B", ROOT / "tests/libraries/frameworks/deploy_test.py", "--conclave", suite.OPTIONS.conclave, "--",
+            subprocess.run([sys.executable, "-B", ROOT / "tests/libraries/frameworks/deploy_test.py",
+                            "--conclave", suite.OPTIONS.conclave, "--",
                             "env", "GORACE=atexit_sleep_ms=0", f"{directory}/shop"], check=True, timeout=600)
 
     def test_vet_finds_nothing(self):

@@ -111,19 +111,20 @@ class OpenPorts(Advice):
     def test_an_empty_server_does_not_shut_the_clients_of_its_cluster_out(self):
         first = self.start_exposed(3, "--allow-anonymous")
         servers = self.cluster
-        third = servers.servers[2]
+        _, second, third = servers.servers
         self.as_admin(first, "init")
         servers.wait_healthy()
-        self.as_admin(first, "kv", "put", "key", "value")
+        self.conclave("kv", "put", "key", "value")
         third.stop()
         shutil.rmtree(third.data)
         servers.flags = []
-        for _ in range(2):
-            third.start()
-            self.assertEqual(third.process.wait(timeout=60), USAGE)
-            self.assertIn("CONCLAVE_ALLOW_ANONYMOUS=true", third.log_tail())
-        self.as_admin(first, "auth", "init", *NEW_PASSWORD)
         third.start()
+        wait_until("it names the cure", lambda: "event=clients_shut_out" in third.log.read_text())
+        wait_until("it has been readmitted", lambda: "tolerates 1" in self.conclave("status", "--endpoints", first.endpoint, code=None))
+        self.assertEqual(self.as_stranger(third, "/readyz").status, 503)
+        second.stop()
+        self.conclave("kv", "put", "key", "newer", "--endpoints", f"{third.endpoint},{first.endpoint}")
+        self.as_admin(first, "auth", "init", *NEW_PASSWORD)
         servers.wait_healthy()
 
     def test_advice_for_clients_refused(self):

@@ -16,8 +16,7 @@ from harness.shell import CONCLAVE, wait_until
 
 class Upkeep(Advice):
     def start_three(self):
-        servers = self.start_cluster(3)
-        return servers
+        return self.start_cluster(3)
 
     def roles(self):
         rows = [line.split() for line in self.conclave("member", "ls").splitlines()[1:]]
