@@ -30,16 +30,6 @@ class Operators(IsolatedScenario):
         driver.expect("ended", name="queue/t")
         driver.unlock()
 
-    def test_a_lock_keeps_its_time_limit_while_a_restored_cluster_grants_nothing(self):
-        snapshot = self.cluster.directory / "snapshot"
-        self.conclave("snapshot", "save", snapshot, "--endpoints", self.cluster.endpoints)
-        self.restore(self.cluster.servers[0], snapshot)
-        self.cluster.wait_healthy()
-        # A call that went on for its timeout would get the lock.
-        driver = self.driver(timeout=600)
-        for wait_ms in 0, 50:
-            self.assertEqual(driver.answer_to("lock", wait_ms=wait_ms).get("reason"), "OVERLOADED")
-
     def test_nothing_is_lost_when_access_control_is_enabled(self):
         # A client may notice access control only at its next renewal.
         driver = self.driver(ttl=15, password=PASSWORD)

@@ -24,8 +24,6 @@ constexpr uint64_t kRetryDelaysMax = 10;
 constexpr int kRefusalsInDoubt = 5;
 // How long a caller waits for the answer to a cancel before it is told that the outcome is unknown.
 constexpr Duration kCancelTimeout = milliseconds(2000);
-// OVERLOADED is an answer, so the caller's limit counts from then on. A short overload still fails no short wait.
-constexpr Duration kOverloadPatience = milliseconds(1000);
 // A server ends the stream of all sessions if a message exceeds 2 MiB. The rest is for the session's own fields.
 constexpr size_t kOperationBytesMax = (size_t{2} << 20) - 1024;
 
@@ -478,10 +476,6 @@ void SessionOperations::retry_later(Instant now, OperationId id) {
       if (operation.claims) return begin_cancel(now, id, Outcome::kNotApplied, operation.refusal_reason);
       return finish_operation(now, id, Outcome::kUnknown, operation.refusal_reason, operation.refusal_message);
     }
-  }
-  if (operation.claims && operation.refusal_reason == reason::kOverloaded) {
-    const Instant limit = operation.request.acquire().try_() ? now : operation.wait_until;
-    operation.deadline = std::min(operation.deadline, std::max(limit, now + kOverloadPatience));
   }
   const uint64_t delays = keeps_number || is_giving_back ? 1 : 1 + refused_.size() / kSequenceWindow;
   Instant retry_at = now + kSessionRetryDelay * static_cast<int64_t>(std::min(delays, kRetryDelaysMax));

@@ -88,7 +88,6 @@ type Operation struct {
 	revision     int64
 	early        []wire.SessionResponse // notifications that have overtaken the answer
 	deadline     clock.Instant
-	isTry        bool
 	waitUntil    clock.Instant // the deadline once it waits for another claim
 	cancelledAs  Outcome
 	cancelReason string

@@ -14,8 +14,6 @@ import (
 const (
 	// The caller waits this long for the answer to a cancel, which then continues in the background.
 	cancelTimeout = 2 * time.Second
-	// OVERLOADED is an answer, so the caller's limit counts from then on. A short overload still fails no short wait.
-	overloadPatience = time.Second
 	// Each further window of refused operations waits one more RetryDelay, up to this many, so that they do not flood the server.
 	retryDelaysMax = 10
 	// An operation with an attempt in doubt keeps its number for at least this many refusals.
@@ -85,7 +83,6 @@ func (o *Operations) Claim(claim Claim) *Operation {
 	case isTaken && claim.Name.Member != "":
 		o.fail(op, Rejected, "ALREADY_MEMBER", "this client has already joined under that name")
 	case !o.hasEnded:
-		op.isTry = claim.IsTry
 		op.isClaim, op.name, op.MayWait, op.onAccepted = true, claim.Name, claim.MayWait, claim.OnAccepted
 		o.claims[claim.Name] = append(others, op)
 		if op.waitUntil = claim.Deadline; !isTaken {

@@ -105,15 +105,6 @@ func (o *Operations) onRefused(now clock.Instant, sequence uint64, reason, messa
 func (o *Operations) retryLater(now clock.Instant, op *Operation, reason, message string) {
 	op.Stage, op.retryAt = Ready, now+RetryDelay
 	op.RefusalReason, op.RefusalMessage = reason, message
-	if reason == "OVERLOADED" && op.isClaim {
-		limit := now + overloadPatience
-		if !op.isTry {
-			limit = max(limit, op.waitUntil)
-		}
-		if limit < op.deadline {
-			o.setDeadline(op, limit)
-		}
-	}
 	if reason == "NO_QUORUM" {
 		return // No other operation would pass either.
 	}

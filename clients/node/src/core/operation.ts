@@ -77,7 +77,6 @@ export interface ClaimRequest {
 export class Claim extends Operation {
   readonly name: string;
   readonly member: string;
-  readonly isTry: boolean;
   readonly mayWait: boolean;
   token = 0;
   revision = 0;
@@ -93,7 +92,6 @@ export class Claim extends Operation {
     super(request.kind, request.body);
     this.name = request.name;
     this.member = request.member ?? "";
-    this.isTry = request.isTry ?? false;
     this.mayWait = request.mayWait ?? false;
   }
 

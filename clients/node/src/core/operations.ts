@@ -6,8 +6,6 @@ import { claimKey, RETRY_DELAY_MS, WORKERS_SUFFIX } from "./operation";
 
 /** The caller waits this long for the answer to a cancel, which then continues in the background. */
 const CANCEL_TIMEOUT_MS = 2000;
-/** OVERLOADED is an answer, so the caller's limit counts from then on. A short overload still fails no short wait. */
-const OVERLOAD_PATIENCE_MS = 1000;
 /** Each further window of refused operations waits one more delay, up to this many, so that they do not flood the server. */
 const RETRY_DELAYS_MAX = 10;
 /** An operation with an attempt in doubt keeps its number for at least this many refusals. */
@@ -305,10 +303,6 @@ export class Operations {
     operation.stage = "ready";
     operation.retryAt = now + RETRY_DELAY_MS;
     operation.refusal = { reason, message };
-    if (reason === "OVERLOADED" && operation instanceof Claim) {
-      const limit = Math.max(operation.isTry ? now : operation.waitUntil, now + OVERLOAD_PATIENCE_MS);
-      if (limit < operation.deadline) this.#setDeadline(operation, limit);
-    }
     if (reason === "NO_QUORUM") return; // No other operation would pass either.
     // Only a transient reason promises that the attempt had no effect.
     if (operation.attemptsInDoubt > 0 || !reasons.TRANSIENT.has(reason)) {

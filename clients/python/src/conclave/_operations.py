@@ -20,8 +20,6 @@ from ._wire import Message, int_field
 RETRY_DELAY = 0.2
 # The caller waits this long for the answer to a cancel, which then continues in the background.
 CANCEL_TIMEOUT = 2.0
-# OVERLOADED is an answer, so the caller's limit counts from then on. A short overload still fails no short wait.
-OVERLOAD_PATIENCE = 1.0
 # Each further window of refused operations waits one more RETRY_DELAY, up to this many, so that they do not flood the server.
 RETRY_DELAYS_MAX = 10
 # An operation with an attempt in doubt keeps its number for at least this many refusals.
@@ -332,10 +330,6 @@ class Operations:
         operation.stage, operation.retry_at = Stage.READY, now + RETRY_DELAY
         operation.last_refusal_reason, operation.last_refusal = reason, message
         gives_back = operation.kind in GIVING_BACK
-        if reason == "OVERLOADED" and operation.name:
-            limit = max(now if operation.body.get("try") else operation.wait_until, now + OVERLOAD_PATIENCE)
-            if limit < operation.deadline:
-                self._set_deadline(operation, limit)
         if reason == "NO_QUORUM":
             return  # No other operation would pass either.
         # Only a transient reason promises that the attempt had no effect.

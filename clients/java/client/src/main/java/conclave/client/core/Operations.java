@@ -32,8 +32,6 @@ public final class Operations {
 
   /** The caller waits this long for the answer to a cancel, which then continues in the background. */
   private static final double CANCEL_TIMEOUT = 2;
-  /** OVERLOADED is an answer, so the caller's limit counts from then on. A short overload still fails no short wait. */
-  private static final double OVERLOAD_PATIENCE = 1;
   /** Each further window of refused operations waits one more RETRY_DELAY, up to this many, so that they do not flood the server. */
   private static final int RETRY_DELAYS_MAX = 10;
   /** An operation with an attempt in doubt keeps its number for at least this many refusals. */
@@ -437,12 +435,6 @@ public final class Operations {
     operation.lastRefusal = message;
     operation.lastRefusalReason = reason;
     boolean givesBack = GIVING_BACK.contains(operation.kind);
-    if (reason.equals("OVERLOADED") && operation.deadline != null) {
-      double limit = Math.max(operation.body.flag("try") ? now : operation.waitUntil, now + OVERLOAD_PATIENCE);
-      if (limit < operation.deadline.at()) {
-        setDeadline(operation, limit);
-      }
-    }
     if (reason.equals("NO_QUORUM")) {
       return; // No other operation would pass either.
     }
