@@ -84,8 +84,8 @@ class Sessions(Historian):
         for path, body in (("/v3/lock/lock", {"name": encoded("theirs"), "lease": 7}),
                            ("/v3/kv/txn", {"compare": [{"key": put["key"], "version": 0}], "success": [{"request_put": put}]})):
             self.assertIn("just restored", str(self.post(path, body, 429)))
-        for words in ("elect", "brief", "--wait", "1s"), ("lock", "brief", "--try"):
-            refused = self.background(*words, "--", "true", stderr=subprocess.PIPE)
+        impatient = ("elect", "brief", "--wait", "1s"), ("lock", "short", "--try")
+        for refused in [self.background(*words, "--", "true", stderr=subprocess.PIPE) for words in impatient]:
             self.assertIn("just restored", refused.stderr.read())
             self.assertEqual(refused.wait(), UNAVAILABLE)
         for waiter in waiters:
