@@ -19,7 +19,21 @@ TESTS = r"^(commands|python_client|go_client|java_client)\."
 
 # The cases that may fail, each with the words of the changelog that say why.
 CHANGED = {
-    "commands.help": {"test_the_reference_page_is_current": "`queue result`"},
+    "commands.connections": {"test_tls_is_off_only_for_an_endpoint_that_says_so": "refuse `http://` beside TLS"},
+    "commands.controls": {"test_weights_and_paces_are_typed_like_other_numbers_and_rates": "with a leading zero"},
+    "commands.elect": {"test_mistakes": "An empty argument exits with 64"},
+    "commands.failing": {"test_a_purge_says_that_it_forgets_names_and_can_keep_them": "A purge keeps names and results"},
+    "commands.help": {"test_the_reference_page_is_current": "`--forget-names`", "test_man_has_no_warnings": "offered `lock --try`"},
+    "commands.history": {"test_a_lock_says_who_held_it_and_why_that_ended": "A kill waits"},
+    "commands.kv": {"test_deleting_every_key_asks_in_a_terminal": "refuse an empty key",
+                    "test_scripts_and_narrower_deletes_are_not_asked": "refuse an empty key"},
+    "commands.kv_restore": {"test_a_file_and_a_cluster_of_feature_level_5": "A cluster below level 12 rises to it",
+                            "test_the_empty_prefix_binary_keys_pools_and_a_pipe": "refuse an empty key"},
+    "commands.units": {"test_limits_of_a_namespace": "with a leading zero", "test_settings": "with a leading zero"},
+    "commands.warnings": {"test_a_name_that_ends_in_a_carriage_return": "refuses such a name",
+                          "test_plain_text_beside_tls": "refuse `http://` beside TLS"},
+    "commands.workers": {"test_a_task_is_done_once_its_daemon_has_been_ended": "gets the grace period",
+                         "test_an_item_gets_its_whole_value_or_a_warning": "The item is not started"},
 }
 # A failed case, as unittest and pytest name it. No case in Go or Java may fail.
 FAILED_CASE = re.compile(r"^(?:FAIL: |ERROR: |(?:FAILED|ERROR) \S+::)(\w+)", re.MULTILINE)
