@@ -174,7 +174,8 @@ class FullDisk(BesideASickVoter):
         self.write_until_log_is_full(sick, leader)
         time.sleep(2)  # idle time
         self.filler(sick).unlink()
-        wait_until("it makes a segment", lambda: last_segment() > 4, limit=60)
+        # What it has missed may fit into its last spare segment, and then only further writes need a new one.
+        wait_until("it makes a segment", lambda: self.write(leader) and last_segment() > 4, limit=60, pause=0)
         self.assertLess(last_segment(), 100, "each try has taken a number")
 
     def has_stored_all(self, server):
