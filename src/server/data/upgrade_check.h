@@ -1,8 +1,8 @@
 // Keeps an upgrade from becoming an outage. Releases up to 0.7 served anonymous clients on a port on which this one
 // refuses them (plan.h). If a cluster relied on that, its servers would turn all clients away one after the other, and
-// each would look healthy. So such a server does not start, and its directory stays as the earlier release left it. A
-// server that joins with an empty directory, as when machines are replaced, runs, but is not ready and sends its
-// clients to the others.
+// each would look healthy. So such a server does not start, and its directory stays as the earlier release left it.
+// A server with an empty directory can tell only after it has joined. It then stays unready, and sends its clients to
+// the other servers.
 //
 // The empty file `access-checked` says that nobody relies on it: this build has founded or restored the cluster, or
 // has found access control enabled. Builds that do not know the file ignore it.

@@ -13,7 +13,7 @@ using node::StorageState;
 
 void report_storage_state(StorageState state, v1::ServerCondition& condition) {
   condition.set_storage(std::string(to_string(state)));
-  // Whoever reads only this field must not rely on a server without room for a snapshot either.
+  // A script may read only this field, so it also covers a server without room for a snapshot.
   condition.set_disk_full(state == StorageState::kNoSnapshotRoom || state == StorageState::kLogFull);
 }
 
