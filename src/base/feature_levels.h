@@ -11,9 +11,11 @@ inline constexpr uint64_t kRunsFeatureLevel = 9;
 // From this level on, no put changes who holds a lock (keyspace/commands/claim_order.h). An older log is replayed
 // without that rule.
 inline constexpr uint64_t kClaimsFeatureLevel = 10;
+// From this level on, the keys below a name have one owner (keyspace/commands/name_owner.h).
+inline constexpr uint64_t kNameOwnersFeatureLevel = 13;
 
 // The floor, which is the highest level of the previous release. Only replay and the decoders deal with lower levels.
 inline constexpr uint64_t kFeatureLevelMin = 12;
-inline constexpr uint64_t kFeatureLevelMax = 12;
+inline constexpr uint64_t kFeatureLevelMax = 13;
 
 }  // namespace conclave

@@ -3,8 +3,8 @@
 // which the leader raises once every member supports a higher level. A feature is not used before then, so two builds
 // never apply an entry differently.
 //
-// Below kFeatureLevelMin, the leader raises the level at once, and nothing else is proposed until that is applied. New
-// clusters begin in this way too.
+// Below kFeatureLevelMin, the leader raises the level at once, and nothing else is proposed until that is applied. A
+// new cluster begins below the floor too, and goes straight to the highest level if all its members answer in time.
 //
 // The level never decreases, and a server exits if it does not support the cluster's level. To keep a downgrade
 // possible, an operator can hold the level (settings.h).

@@ -50,21 +50,26 @@ void ClusterSettings::raise_feature_level(Instant now) {
     query_term_ = term;
     peer_feature_levels_.clear();
     queried_at_ = Instant::min();
+    first_queried_at_ = now;
   }
   // A member that has only now begun to answer may have missed the query. It is about to pass its health checks, and
   // a script that has waited for those would find the upgraded cluster without its features.
+  const bool is_new = state_.feature_level() == 1 && state_.keyspace().revision() == Revision(1);
   const auto responding = std::ranges::count_if(raft_.peers(), &raft::Peer::has_responded);
-  if (std::exchange(responding_peers_, responding) != responding && !state_.is_below_floor())
+  if (std::exchange(responding_peers_, responding) != responding && (is_new || !state_.is_below_floor()))
     queried_at_ = Instant::min();
   if (queried_at_ != Instant::min() && now < queried_at_ + options_.forward_retry_interval) return;
   queried_at_ = now;
-  if (state_.is_below_floor()) {
+  // A new cluster waits a moment for the answers, so that its first request already meets the rules of the highest
+  // level.
+  const bool has_waited = now >= first_queried_at_ + options_.forward_retry_interval;
+  if (state_.is_below_floor() && (!is_new || has_waited)) {
     // Asking would keep the cluster from serving while a voter is missing. No server that lacks the floor gets a link.
-    if (state_.feature_level() > 1 || state_.keyspace().revision() > Revision(1)) raised_from_ = state_.feature_level();
+    if (!is_new) raised_from_ = state_.feature_level();
     return propose_level(now, state_.feature_level_min());
   }
   const std::optional<uint64_t> level = level_of_all_members();
-  if (level && *level > state_.feature_level()) propose_level(now, *level);
+  if (level && *level > state_.feature_level()) propose_level(now, std::max(*level, state_.feature_level_min()));
 }
 
 std::optional<uint64_t> ClusterSettings::level_of_all_members() {

@@ -49,6 +49,7 @@ class ClusterSettings {
   std::map<NodeId, uint64_t> peer_feature_levels_;  // the replies received in query_term_
   Term query_term_;
   Instant queried_at_ = Instant::min();
+  Instant first_queried_at_ = Instant::min();  // in query_term_
   ptrdiff_t responding_peers_ = 0;
 };
 

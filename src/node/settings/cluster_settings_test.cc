@@ -68,14 +68,16 @@ TEST_F(BelowTheFloorTest, AFollowerServesNobodyWhileItsLeaderStaysThere) {
   EXPECT_TRUE(group_.replica(3).is_stuck_below_floor(group_.now));
 }
 
-TEST(ReplicaTest, ANewClusterServesItsFirstRequestAtTheHighestLevel) {
-  Group group(3);
-  group.crash(3);
-  const RequestId read = group.read(1);
-  for (int i = 0; i < 7000 && group.kind(read) == "none"; ++i) group.advance(std::chrono::milliseconds(1));
-  EXPECT_EQ(group.kind(read), "ready");
-  EXPECT_EQ(group.replica(1).feature_level(), kFeatureLevelMax);
-  EXPECT_EQ(group.replica(group.leader()).feature_level_raised_from(), std::nullopt);
+TEST(ReplicaTest, ANewClusterServesItsFirstRequestAtTheHighestLevelUnlessAMemberIsMissing) {
+  for (const bool is_one_missing : {false, true}) {
+    Group group(3);
+    if (is_one_missing) group.crash(3);
+    const RequestId read = group.read(1);
+    for (int i = 0; i < 7000 && group.kind(read) == "none"; ++i) group.advance(std::chrono::milliseconds(1));
+    EXPECT_EQ(group.kind(read), "ready");
+    EXPECT_EQ(group.replica(1).feature_level(), is_one_missing ? kFloor : kFeatureLevelMax);
+    EXPECT_EQ(group.replica(group.leader()).feature_level_raised_from(), std::nullopt);
+  }
 }
 
 TEST(ReplicaTest, TheFeatureLevelIsRaisedOnceAllMembersKnowIt) {
