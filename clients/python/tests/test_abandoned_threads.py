@@ -2,8 +2,10 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import socket
 import threading
 import time
+from asyncio import wrap_future
 
 import anyio.to_thread
 import asgiref.sync
@@ -47,6 +49,14 @@ async def in_own_executor(function):
         executor.shutdown(wait=False)
 
 
+async def in_wrapped_future(function):
+    executor = concurrent.futures.ThreadPoolExecutor(1)
+    try:
+        await wrap_future(executor.submit(function))
+    finally:
+        executor.shutdown(wait=False)
+
+
 async def in_task_group(function):
     async with asyncio.TaskGroup() as group:
         group.create_task(asyncio.to_thread(function))
@@ -81,6 +91,7 @@ WAYS = {
     "our to_thread": aio.to_thread,
     "default executor": lambda function: asyncio.get_running_loop().run_in_executor(None, function),
     "own executor": in_own_executor,
+    "wrap_future": in_wrapped_future,
     "gather": lambda function: asyncio.gather(asyncio.sleep(LIMIT), asyncio.to_thread(function)),
     "task group": in_task_group,
     "wait_for in time": lambda function: asyncio.wait_for(asyncio.to_thread(function), LIMIT),
@@ -324,5 +335,58 @@ def test_a_thread_that_the_work_has_left_behind_is_not_waited_for(site, step, wa
         step.may_end.set()
         assert holder.done() and holder.cancelled() == is_cancelled
         assert step.has_begun.is_set() and site.claims("l") == []
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
+def test_a_function_that_still_waits_in_a_full_pool_is_waited_for(site, step, run):
+    async def hold(client, pool, has_submitted):
+        async with client.lock("l"):
+            queued = wrap_future(pool.submit(int))
+            has_submitted.set()
+            await asyncio.wait([queued])
+
+    async def main():
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            pool.submit(step.run)
+            async with aio.connect(ttl=30) as client:
+                has_submitted = asyncio.Event()
+                holder = asyncio.create_task(hold(client, pool, has_submitted))
+                await has_submitted.wait()
+                holder.cancel()
+                try:
+                    assert await is_running(holder) and len(site.claims("l")) == 1
+                finally:
+                    step.may_end.set()
+                    await asyncio.wait([holder])
+
+    run(main())
+
+
+@pytest.mark.parametrize("way", ["coroutine", "bare future", "name lookup"])
+def test_what_is_no_thread_of_the_work_is_not_waited_for(site, step, monkeypatch, way):
+    async def hold(client, has_begun):
+        loop = asyncio.get_running_loop()
+        async with client.lock("l"):
+            if way == "name lookup":
+                look_up = socket.getaddrinfo
+                monkeypatch.setattr(socket, "getaddrinfo", lambda host, *rest: step.run() if host == "slow" else look_up(host, *rest))
+                awaited = asyncio.create_task(loop.getaddrinfo("slow", 80))
+            else:
+                awaited = wrap_future(asyncio.run_coroutine_threadsafe(asyncio.sleep(LIMIT), loop) if way == "coroutine"
+                                      else concurrent.futures.Future())
+            loop.call_soon(has_begun.set)
+            await asyncio.wait([awaited])
+
+    async def main():
+        async with aio.connect(ttl=30) as client:
+            has_begun = asyncio.Event()
+            holder = asyncio.create_task(hold(client, has_begun))
+            await has_begun.wait()
+            holder.cancel()
+            await asyncio.wait([holder], timeout=LIMIT / 2)
+            step.may_end.set()
+            assert holder.cancelled() and site.claims("l") == []
 
     asyncio.run(main())

@@ -1,29 +1,26 @@
 """Keeps a lock, term, item or task until the threads have ended that its work was awaiting when it was stopped.
 
 A cancelled asyncio.to_thread() returns at once while its function goes on, and so does gather() when one of its threads raises Lost.
-The threads would then overlap with the next holder. asyncio has no hook for this, and no way to read a loop's default executor. But
-asyncio.to_thread(), Django's sync_to_async() and most libraries call the loop's run_in_executor(), so that method is wrapped. A context
-variable tells it under which grants it is called.
+The threads would then overlap with the next holder. asyncio has no hook for this. But asyncio.to_thread(), Django's sync_to_async() and
+the run_in_executor() of asyncio and uvloop all end in wrap_future(). Programs hold that function by its own name, so the one that it
+calls is wrapped. A context variable tells under which grants it is called.
 """
 import asyncio
 import concurrent.futures
 import contextvars
 import functools
-import inspect
+import gc
 import math
-import socket
 import sys
 import threading
+import traceback
 from collections.abc import Callable
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from ._errors import Lost
 from ._grant import Grant
 from ._log import log
 from ._runtime import now
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 # Neither the end of a cancellation nor that of anyio's threads is announced, so both are looked for at this interval.
 LOOK_INTERVAL = 0.02
@@ -32,7 +29,7 @@ _watches: contextvars.ContextVar[tuple["ThreadWatch", ...]] = contextvars.Contex
 
 
 class _Call:
-    """One call of run_in_executor(). `work` is done when its function has ended, or will never begin."""
+    """One call of wrap_future(). `work` is done when its function has ended, or will never begin."""
 
     def __init__(self, awaited: asyncio.Future[Any], work: concurrent.futures.Future[Any], watches: list["ThreadWatch"]) -> None:
         self.work = work
@@ -84,9 +81,8 @@ class ThreadWatch:
         self.calls: set[_Call] = set()
         # The function has ended, so there is nothing left to cancel.
         self.is_waiting = False
-        loop = task.get_loop()
-        if not isinstance(loop.run_in_executor, _RunInExecutor):
-            loop.run_in_executor = _RunInExecutor(loop.run_in_executor)  # type: ignore[method-assign, assignment]
+        self.loop = task.get_loop()
+        _wrap_chain_future()
         # The variable is never reset, because a block may end in another context than it has begun in.
         _watches.set((*_open_watches(), self))
 
@@ -130,7 +126,7 @@ class ThreadWatch:
         is_lost = error.subgroup(Lost) is not None if isinstance(error, BaseExceptionGroup) else isinstance(error, Lost)
         self._was_stopped = is_lost or self.is_stopping
         if self._was_stopped:
-            works = [call.work for call in self.calls if call.belongs_to(self._task)]
+            works = _of_executors([call.work for call in self.calls if call.belongs_to(self._task)])
             self._grant.threads = [*(functools.partial(_is_running, work) for work in works),
                                    *filter(None, map(self._anyio_check_of, threading.enumerate()))]
 
@@ -140,6 +136,18 @@ class ThreadWatch:
             return None
         future = job[1]
         return lambda: (current := _anyio_job_of(thread)) is not None and current[1] is future
+
+
+def _of_executors(works: list[concurrent.futures.Future[Any]]) -> list[concurrent.futures.Future[Any]]:
+    """Leaves out the futures behind which there is no thread, such as those of run_coroutine_threadsafe(). They may never be done.
+
+    They never run, but neither does a function that waits for its turn in a full pool. Only the pool's reference tells that one apart.
+    The search for it is slow, and rare, because a cancellation usually reaches such futures.
+    """
+    pending = [work for work in works if not work.running() and not work.done()]
+    items = [each for each in gc.get_referrers(*pending) if type(each).__name__ == "_WorkItem"] if pending else []
+    queued = {getattr(item, "future", None) for item in items}
+    return [work for work in works if work in queued or work.running()]
 
 
 def _is_running(work: concurrent.futures.Future[Any]) -> bool:
@@ -183,47 +191,24 @@ def _open_watches() -> list[ThreadWatch]:
     return [watch for watch in _watches.get() if watch.is_open]
 
 
-class _RunInExecutor:
-    """Takes the place of one loop's run_in_executor(). It changes nothing for calls outside the work under a grant."""
+@functools.cache
+def _wrap_chain_future() -> None:
+    """Changes nothing for calls outside the work under a grant."""
+    module: Any = asyncio.futures
+    original = module._chain_future
 
-    def __init__(self, original: Callable[..., asyncio.Future[Any]]) -> None:
-        self._original = original
+    def chain_future(source: Any, destination: Any) -> None:
+        original(source, destination)
+        if isinstance(source, concurrent.futures.Future) and asyncio.isfuture(destination):
+            # A thread inherits the context, and may run a loop of its own.
+            watches = [watch for watch in _open_watches() if watch.loop is destination.get_loop()]
+            if watches and not _is_name_lookup():
+                _Call(destination, source, watches)
 
-    def __call__(self, executor: concurrent.futures.Executor | None, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
-        watches = _open_watches()
-        # The loop's own lookups do no work, and may hang in an outage. A coroutine function is for the loop to refuse.
-        if not watches or func in (socket.getaddrinfo, socket.getnameinfo) or inspect.iscoroutinefunction(func):
-            return self._original(executor, func, *args)
-        if executor is None:
-            work: concurrent.futures.Future[Any] = concurrent.futures.Future()
-            awaited = self._original(None, functools.partial(_call_unless_cancelled, work, func), *args)
-            awaited.add_done_callback(lambda _: work.cancel())
-        else:
-            # The function stays as it is, because a pool of processes pickles it.
-            spy = _Spy(executor)
-            awaited = self._original(spy, func, *args)
-            work = spy.submitted
-        _Call(awaited, work, watches)
-        return awaited
+    module._chain_future = chain_future
 
 
-def _call_unless_cancelled(work: concurrent.futures.Future[None], function: Callable[..., T], *arguments: Any) -> T | None:
-    if not work.set_running_or_notify_cancel():
-        return None
-    try:
-        return function(*arguments)
-    finally:
-        work.set_result(None)
-
-
-class _Spy(concurrent.futures.Executor):
-    """Keeps the executor's future, which the loop does not hand out."""
-
-    submitted: concurrent.futures.Future[Any]
-
-    def __init__(self, executor: concurrent.futures.Executor) -> None:
-        self._executor = executor
-
-    def submit(self, function: Callable[P, T], /, *arguments: P.args, **options: P.kwargs) -> concurrent.futures.Future[T]:
-        self.submitted = self._executor.submit(function, *arguments, **options)
-        return self.submitted
+def _is_name_lookup() -> bool:
+    """The loop's own lookups do no work, and may hang in an outage. Those of uvloop use no executor."""
+    return any(frame.f_code.co_name in ("getaddrinfo", "getnameinfo") and frame.f_globals.get("__name__") == "asyncio.base_events"
+               for frame, _ in traceback.walk_stack(sys._getframe()))
