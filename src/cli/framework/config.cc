@@ -17,6 +17,8 @@ namespace conclave::cli {
 namespace {
 
 constexpr const char* kConfigFlag = "--config";
+// The settings whose flags take a comma-separated list. Any other would take a list's items for one odd value.
+constexpr std::string_view kListKeys[] = {"join", "client_advertise", "allowed_hosts"};
 
 std::string name_in_file(const FlagState& flag) {
   std::string name = flag.name.substr(2);
@@ -65,6 +67,16 @@ void refuse_unknown_keys(const ConfigFile& file, const std::vector<FlagState>& f
   }
 }
 
+// Returns the items as a flag takes them, or nothing unless all are strings.
+std::optional<std::string> comma_separated(const toml::array& list) {
+  std::vector<std::string> items;
+  for (const toml::node& item : list) {
+    if (!item.is_string()) return std::nullopt;
+    items.push_back(item.as_string()->get());
+  }
+  return fmt::format("{}", fmt::join(items, ","));
+}
+
 // Kubernetes injects variables such as NAME_SERVICE_HOST and NAME_PORT for every service. For a service named
 // "conclave" or "conclave-peer", they look like Conclave's settings.
 bool is_kubernetes_service_variable(std::string_view name) {
@@ -91,6 +103,11 @@ Result<ConfigFile> parse_config(std::string_view toml) {
       text = fmt::format("{}", number->get());
     } else if (const auto* boolean = node.as_boolean()) {
       text = boolean->get() ? "true" : "false";
+    } else if (const auto* list = node.as_array(); list != nullptr && std::ranges::count(kListKeys, key.str()) > 0) {
+      std::optional<std::string> items = comma_separated(*list);
+      if (!items)
+        return fail(ErrorCode::kInvalidArgument, "line {}: the items of '{}' must be strings", line, key.str());
+      text = std::move(*items);
     } else {
       return fail(ErrorCode::kInvalidArgument, "line {}: '{}' must be a string, an integer or a boolean", line,
                   std::string_view(key));

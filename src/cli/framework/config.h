@@ -15,8 +15,8 @@
 
 namespace conclave::cli {
 
-// One value of the file, as text. parse_config() accepts only top-level strings, integers and booleans, and otherwise
-// fails with kInvalidArgument and the position.
+// One value of the file, as text. parse_config() accepts only top-level strings, integers, booleans and, for a few
+// keys, lists of strings. Otherwise it fails with kInvalidArgument and the position.
 struct ConfigValue {
   std::string text;
   uint32_t line = 0;

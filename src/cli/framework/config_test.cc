@@ -81,6 +81,14 @@ TEST_F(ConfigTest, AFlagMayBeSwitchedOffInTheEnvironment) {
   EXPECT_EQ(source_of("snapshot_log_mib"), "64 from default");
 }
 
+TEST(ConfigFile, AListIsTakenOnlyWhereTheFlagTakesOne) {
+  EXPECT_EQ(parse_config("join = [\n  'n1=a:1',\n  'n2=b:1',\n]")->at("join").text, "n1=a:1,n2=b:1");
+  EXPECT_EQ(parse_config("allowed_hosts = []")->at("allowed_hosts").text, "");
+  EXPECT_EQ(parse_config("join = ['n1=a:1', 2]").error().message, "line 1: the items of 'join' must be strings");
+  EXPECT_EQ(parse_config("data = ['a', 'b']").error().message,
+            "line 1: 'data' must be a string, an integer or a boolean");
+}
+
 TEST_F(ConfigTest, ErrorsNameTheirLine) {
   EXPECT_EQ(parse("\nclient_lisen = 'a:1'"),
             path_ + ":2: unknown setting 'client_lisen'; did you mean 'client_listen'?");
