@@ -27,7 +27,7 @@ set_target_properties(conclave_api_checks PROPERTIES EXCLUDE_FROM_ALL TRUE)
 
 # As one batch, these two would need over 2 GB to compile.
 conclave_test(api_test
-  SOURCES call/overload_test.cc admission/alarms_test.cc cluster/cluster_test.cc errors_test.cc etcd/kv_test.cc etcd/lease_test.cc
+  SOURCES call/overload_test.cc call/stall_test.cc admission/alarms_test.cc cluster/cluster_test.cc errors_test.cc etcd/kv_test.cc etcd/lease_test.cc
     etcd/lock_test.cc etcd/watch_test.cc json/json_test.cc monitoring/monitoring_test.cc
     auth/access_test.cc call/logins_test.cc native/groups_test.cc native/inspection_test.cc native/names_test.cc native/operators_test.cc native/pools_test.cc
     native/queues_test.cc native/session_events_test.cc native/session_streams_test.cc native/sessions_test.cc

@@ -71,6 +71,7 @@ class Service final : public net::Service, public node::ReplicaClients {
   void run_low_priority_work() { context_.run_low_priority_work(); }
   // Returns the Raft status that the replica reported last.
   [[nodiscard]] const raft::Status& role() const { return context_.role().status(); }
+  [[nodiscard]] size_t attached_sessions() const { return sessions_.coordinator().attached(); }
   [[nodiscard]] const Alarms& alarms() { return context_.alarms(); }
   // For the simulator. It returns the first invariant that does not hold.
   [[nodiscard]] std::optional<std::string> find_disagreement();

@@ -74,6 +74,9 @@ class Connection final : public TcpEvents, public ProtocolHost {
   // Returns true if there is more to send now.
   bool flush();
   void drain();
+  void drain_if_used() {
+    if (protocol_ && protocol_->activity() != Activity::kNoRequestYet && !draining_) drain();
+  }
   void hang_up();
   void arm_timeout();
 
@@ -196,6 +199,10 @@ class TcpServer final : public Server {
     listener_.reset();
     // Iterate backwards, because a connection that has sent nothing yet closes immediately and leaves the list.
     for (size_t i = connections_.size(); i > 0; --i) connections_[i - 1]->drain();
+  }
+
+  void ask_clients_to_reconnect() override {
+    for (const auto& connection : connections_) connection->drain_if_used();
   }
 
   void hang_up() override {

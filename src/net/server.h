@@ -234,6 +234,8 @@ class Server {
   virtual void flush() = 0;
   // Stops accepting connections and sends GOAWAY. Calls in flight may finish.
   virtual void drain() = 0;
+  // Does the same to the connections that have made a request, but goes on accepting new ones.
+  virtual void ask_clients_to_reconnect() = 0;
   // Call this after drain(). It cancels the remaining calls, and closes each connection when its client does, or after
   // a second. Unlike destroying the server, this lets sent responses arrive.
   virtual void hang_up() = 0;

@@ -154,6 +154,7 @@ void Replica::flush(Instant now) {
   }
   read_queue_.recheck_unknown_leases(now);
   read_queue_.serve_ready_reads();
+  if (is_stalled(now)) read_queue_.refuse_reads_that_need_entries();
   disk_budget_.measure_if_due(now);
   snapshotter_.start_if_due(now);
   snapshotter_.write_next_slice();
@@ -187,7 +188,7 @@ void Replica::on_role_changed(Instant now) {
 
 void Replica::announce_condition(Instant now) {
   // A full log must admit deletions and open its reserve, also on a server that has lost its snapshot.
-  const StorageState storage = disk_budget_.is_log_full() ? StorageState::kLogFull : storage_state();
+  const StorageState storage = disk_budget_.is_log_full() ? StorageState::kLogFull : disk_budget_.state_of_files();
   leadership_policy_.set_condition(now, storage,
                                    membership_controller_.record().permit_of(context_.options.raft.self) != nullptr);
 }

@@ -76,7 +76,10 @@ class Replica final : private RaftDriver::Listener {
     if (is_stalled(now)) return context_.clients->on_write_refused(request_id, RequestRefusal::kNoLeader);
     write_queue_.write(now, request_id, header, body);
   }
-  void read(Instant now, RequestId request_id) { read_queue_.read(now, request_id); }
+  void read(Instant now, RequestId request_id) {
+    if (is_stalled(now)) return context_.clients->on_read_refused(request_id, RequestRefusal::kNoLeader);
+    read_queue_.read(now, request_id);
+  }
   // Starts a local read after a restart. The read waits until the state includes everything that this server served
   // before the restart. If no leader confirms that within two seconds, the read uses the commit index on disk, which
   // lags by at most 100 ms. Once has_caught_up() is true, callers read the keyspace directly.
@@ -136,8 +139,10 @@ class Replica final : private RaftDriver::Listener {
   [[nodiscard]] size_t write_window_bytes(Instant now) const { return write_queue_.window_bytes(now); }
   // Returns true if this follower is behind the index that the leader had applied a second ago.
   [[nodiscard]] bool is_lagging(Instant now) const { return lag_monitor_.is_lagging(now); }
-  // A follower that is behind and has a full disk could pass a write on, but would never learn its outcome.
-  [[nodiscard]] bool is_stalled(Instant now) const { return disk_budget_.is_log_full() && is_lagging(now); }
+  // Returns true if this server cannot store, and the cluster has gone on without it. It could pass a write on, but
+  // would learn neither its outcome nor any other change, so its clients must go elsewhere. A leader never lags, so
+  // one server still takes deletions when all disks are full.
+  [[nodiscard]] bool is_stalled(Instant now) const { return disk_budget_.cannot_store(now) && is_lagging(now); }
   // Returns how long ago this server's state was last known to be the leader's.
   [[nodiscard]] Duration lag(Instant now) const { return lag_monitor_.lag(now); }
   // Returns whether the member serves clients but does not vote (placement.h).
@@ -150,7 +155,7 @@ class Replica final : private RaftDriver::Listener {
            membership_controller_.record().replacement_of(id) == nullptr;
   }
   [[nodiscard]] MemberStatus status_of(Instant now, NodeId member) const { return driver_.status_of(now, member); }
-  [[nodiscard]] StorageState storage_state() const { return disk_budget_.storage_state(); }
+  [[nodiscard]] StorageState storage_state(Instant now) const { return disk_budget_.storage_state(now); }
   [[nodiscard]] const DiskBudget& disk_budget() const { return disk_budget_; }
   [[nodiscard]] const MembershipController& membership_controller() const { return membership_controller_; }
   // Returns true if this server was removed from the cluster while running. It then refuses all requests.

@@ -464,6 +464,7 @@ void ServerProcess::poll_monitors() {
   if (replica_ != nullptr) {
     storage_->poll_catch_up(loop_.now(), *replica_);
     storage_->log_low_space(loop_.now(), replica_->disk_budget());
+    ports_.send_clients_away_if(replica_->is_stalled(loop_.now()), loop_.now());
   }
   if (const auto line =
           connection_limits_.poll(loop_.now(), ports_.client_port().port_counts(), peers_->links().port_counts())) {
@@ -510,11 +511,16 @@ v1::ServerCondition ServerProcess::condition() const {
     storage_->describe(loop_.now(), condition);
     if (condition.lost_file().empty() && replica_ && replica_->disk_budget().has_lost_snapshot())
       condition.set_lost_file(std::string(kLostSnapshot));
-    report_storage_state(replica_ ? replica_->storage_state() : storage_state_of(storage_->log_state()), condition);
+    report_storage_state(replica_ ? replica_->storage_state(loop_.now()) : storage_state_of(storage_->log_state()),
+                         condition);
   }
   if (const auto free = replica_ ? replica_->disk_budget().free_bytes() : std::nullopt) {
     condition.set_disk_free_bytes(*free);
     condition.set_disk_missing_bytes(replica_->disk_budget().missing_bytes());
+  }
+  if (service_ != nullptr) {
+    condition.set_sessions(service_->attached_sessions());
+    condition.set_connections(ports_.client_port().connections());
   }
   if (backups_ != nullptr) *condition.mutable_backups() = backups_->condition();
   if (const Duration lag = replica_ ? replica_->lag(loop_.now()) : Duration::max(); lag != Duration::max()) {
@@ -723,7 +729,8 @@ ServedCluster ServerProcess::served_cluster() const {
   return {.name = {.id = identity().cluster.value(), .generation = formation_->core().generation().record().number},
           .self = identity().node,
           .raft = replica_ ? &replica_->raft() : nullptr,
-          .replaced_leader = replaced_leader_};
+          .replaced_leader = replaced_leader_,
+          .is_stalled = replica_ && replica_->is_stalled(loop_.now())};
 }
 
 std::unique_ptr<net::CallHandler> ServerProcess::open(net::ServerCall& call) {

@@ -59,6 +59,12 @@ net::GrpcStatus try_elsewhere_status(const net::ServerCall& wire, const Method& 
   return status_of(error);
 }
 
+// A stalled server refuses as if it had no leader, which sends every client elsewhere. etcd's clients match that text,
+// but ours can be told the cause.
+bool can_name_stall(Context& context, const net::GrpcStatus& status) {
+  return (status.reason == reason::kNoLeader || status.reason == reason::kNoQuorum) && context.is_stalled();
+}
+
 size_t memory_bytes_of(ByteView message) {
   return sizeof(std::string) + message.size();
 }
@@ -160,8 +166,8 @@ void Call::HeldRequests::on_refused(node::RequestId, ErrorId error) {
   call_.fail_before_handling(error == ErrorId::kTimeout ? ErrorId::kNoLeader : error);
 }
 
-// Without a leader, the password is checked against the local state, so that operators can still get the cluster's
-// status.
+// Without a leader, or on a stalled server, the password is checked against the local state, so that operators can
+// still get the cluster's status and a snapshot.
 void Call::HeldRequests::verify_password() {
   Context& context = call_.context();
   const Login login{.user = call_.caller_.name, .password = call_.caller_.secret, .client = call_.wire().client()};
@@ -169,7 +175,7 @@ void Call::HeldRequests::verify_password() {
     on_password_checked(context.gate().rules().user(login.user)->password_hash);
   } else if (context.logins().throttle_if_overloaded(login)) {
     call_.fail_before_handling(ErrorId::kTooManyRequests);
-  } else if (requests_before_read_round_ == 0 && context.role().has_leader()) {
+  } else if (requests_before_read_round_ == 0 && context.role().has_leader() && !context.is_stalled()) {
     start_read_round();
   } else {
     password_wait_id_ = context.logins().verify(login, [this](const std::string& hash) {
@@ -256,7 +262,14 @@ net::ServerCall& Call::leave_wire(uint32_t code) {
 }
 
 void Call::finish(const net::GrpcStatus& status) {
-  leave_wire(status.code).finish(status);
+  net::ServerCall& wire = leave_wire(status.code);
+  if (!status.ok() && (method_.is_native() || asks_to_fail_fast(wire)) && can_name_stall(context_, status)) {
+    wire.finish({.code = status.code,
+                 .message = status.reason + ": " + std::string(stall_reason(context_)),
+                 .reason = status.reason});
+  } else {
+    wire.finish(status);
+  }
   if (audit_event_ && status.code == static_cast<uint32_t>(keyspace::GrpcCode::kUnavailable))
     audit_event_->verdict = kUnknownVerdict;
   close(status.ok());
@@ -341,7 +354,7 @@ void Call::answer(std::string message) {
 // ---- Access control ----
 
 void Call::on_message(ByteView message) {
-  if (!is_open()) return;
+  if (!is_open() || ignores_requests_) return;
   // This precedes the access check, because etcdctl takes a denied permission for health.
   if (is_etcd_health_check(method_, message) && !health_failure(context_).empty())
     return fail(keyspace::GrpcCode::kUnavailable, health_failure(context_));
@@ -358,6 +371,7 @@ void Call::on_message(ByteView message) {
 }
 
 void Call::on_half_close() {
+  if (ignores_requests_) return;
   if (held_requests_ && !held_requests_->empty()) return held_requests_->half_close();
   on_client_half_closed();
 }

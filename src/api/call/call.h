@@ -91,6 +91,8 @@ class Call : public net::CallHandler, public Waiter {
   // Ends the call with its one message. That may leave later, or become an error if there is no room for it.
   void answer(std::string message);
 
+  // Drops whatever the client sends from now on, because a timer will end the call.
+  void ignore_requests() { ignores_requests_ = true; }
   // Ends the call.
   void finish(const net::GrpcStatus& status);
   // Ends the call with an error. An overload error includes a suggested retry delay.
@@ -145,6 +147,7 @@ class Call : public net::CallHandler, public Waiter {
   Instant started_at_;
   Caller caller_;
   const bool needs_login_;
+  bool ignores_requests_ = false;
   CallAccounting accounting_;
   net::AnswerShare* const share_;
   net::AnswerHold hold_;

@@ -55,6 +55,10 @@ Instant Context::cut_off_at() const {
   return role_tracker_.leaderless_since() + kElectionTimeoutsWithoutLeader * replica_.raft().options().election_timeout;
 }
 
+bool Context::is_stalled() {
+  return replica_.is_stalled(now());
+}
+
 // ---- Access control ----
 
 std::string Context::secure_random_bytes(size_t count) const {
@@ -144,6 +148,7 @@ void Context::turn_end(Instant now) {
   if (ends_pause(now)) paused_until_ = now + kCatchUpTime;
   last_turn_at_ = now;
   turn_requested_ = false;
+  if (replica_.is_stalled(now)) stall_listeners_.notify([](StallListener& listener) { listener.on_stalled(); });
   timers_.fire_due(now);
   if (requests_.fair_writes().run(now)) request_turn();
   if (now >= recount_watches_at_) {

@@ -63,7 +63,10 @@ class Context {
   [[nodiscard]] const RoleTracker& role() const { return role_tracker_; }
   // Returns when this server will have been without a leader for longer than an election takes, or kNever.
   [[nodiscard]] Instant cut_off_at() const;
-  [[nodiscard]] bool is_cut_off() { return cut_off_at() <= now(); }
+  // Returns whether this server cannot learn what the cluster does, because that time has come or it is stalled.
+  [[nodiscard]] bool is_cut_off() { return cut_off_at() <= now() || is_stalled(); }
+  [[nodiscard]] bool is_stalled();
+  [[nodiscard]] Listeners<StallListener>& stall_listeners() { return stall_listeners_; }
   // Returns whether this server has peers and stood still until a moment ago, so that it may not know yet that it lags.
   [[nodiscard]] bool was_just_paused(Instant now) const { return now < paused_until_ || ends_pause(now); }
   // As in etcd, a learner serves only a few kinds of requests.
@@ -148,6 +151,7 @@ class Context {
   size_t held_request_bytes_ = 0;
   Instant last_turn_at_ = kNever;
   Instant paused_until_{};
+  Listeners<StallListener> stall_listeners_;
 
   bool has_background_work_ = false;
   bool turn_requested_ = false;

@@ -1,6 +1,6 @@
 // A rolling restart stops the next server as soon as the last one is healthy. So every kind of health check fails on
 // a restarted voter until it counts towards the quorum, although it already serves other requests. The same holds for a
-// server that has lost its files, or whose cluster is below the floor of the feature level.
+// server that has lost its files or is stalled, or whose cluster is below the floor of the feature level.
 #pragma once
 
 #include <string_view>
@@ -35,10 +35,18 @@ inline constexpr std::string_view kClientsShutOutReason =
   return !status.voter || !status.identity_proven;
 }
 
+[[nodiscard]] inline std::string_view stall_reason(Context& context) {
+  const node::DiskBudget& disk = context.replica().disk_budget();
+  if (disk.is_log_full()) return "this server has fallen behind the others, because its disk is full";
+  if (disk.has_lost_log()) return "this server has fallen behind the others, because it has lost its files";
+  return "this server has fallen behind the others, because its disk hangs";
+}
+
 // Returns why this server must fail its health checks although it can read, or an empty text. Checks of liveness do not
 // ask, because a restart could destroy the last copy of the data.
 [[nodiscard]] inline std::string_view health_failure(Context& context) {
-  if (context.replica().storage_state() == node::StorageState::kFilesLost) return kFilesLostReason;
+  if (context.replica().storage_state(context.now()) == node::StorageState::kFilesLost) return kFilesLostReason;
+  if (context.is_stalled()) return stall_reason(context);
   if (awaits_access_check(context)) return kClientsShutOutReason;
   if (is_starting_voter(context)) return "this server has just started, and does not count towards the quorum yet";
   // Otherwise the rise is under way, and the check's read waits for it.

@@ -43,6 +43,17 @@ class RoleListener {
   uint64_t listener_id_ = 0;
 };
 
+// Is notified in each turn while this server is stalled (node::Replica::is_stalled).
+class StallListener {
+ public:
+  virtual ~StallListener() = default;
+  virtual void on_stalled() = 0;
+
+ private:
+  friend class Listeners<StallListener>;
+  uint64_t listener_id_ = 0;
+};
+
 // Is notified before a snapshot replaces the keyspace, and must drop all references to the old one in the callback.
 class KeyspaceListener {
  public:

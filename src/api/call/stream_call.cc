@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "api/call/fail_fast.h"
 #include "base/mark.h"
 #include "node/replica.h"
 
@@ -11,6 +12,8 @@ namespace {
 // A namespace may always have this much, however little memory is free.
 constexpr size_t kTeamStreamBytesMin = size_t{8} << 20;
 constexpr Duration kSurplusStreamLife = std::chrono::seconds(2);
+// Some of etcd's clients reopen a stream without a pause, and may have no other server to go to.
+constexpr Duration kStalledStreamLife = std::chrono::milliseconds(100);
 
 size_t memory_of_stream(size_t watches, size_t key_bytes) {
   constexpr size_t kStreamBytes = 4096;
@@ -32,6 +35,7 @@ StreamCall::StreamCall(Context& context, net::ServerCall& wire, const Method& me
     set_watch_count(0);
     if (!has_stream_room()) context.timers().set(surplus_timer_, context.now() + kSurplusStreamLife);
   }
+  if (!method.has(kOnLearners)) end_when_stalled();
   requires_leader_ = requires_leader();
   if (!requires_leader_) return;
   context.role().listeners().add(*this);
@@ -46,6 +50,21 @@ void StreamCall::end_when_cut_off() {
   if (context().role().has_leader()) return;
   const Instant earliest = context().now() + context().replica().raft().options().election_timeout;
   context().timers().set(*this, std::max(context().cut_off_at(), earliest));
+}
+
+bool StreamCall::is_of_own_client() const {
+  return method().is_native() || asks_to_fail_fast(wire());
+}
+
+void StreamCall::end_when_stalled() {
+  if (!context().is_stalled()) return context().stall_listeners().add(stall_timer_);
+  ignore_requests();
+  context().timers().set(stall_timer_, context().now() + (is_of_own_client() ? Duration() : kStalledStreamLife));
+}
+
+// etcd's Go client gives up a watch after "no leader", but resumes it after this error.
+void StreamCall::end_for_stall() {
+  fail_before_handling(is_of_own_client() ? keyspace::ErrorId::kNoLeader : keyspace::ErrorId::kLeaderChanged);
 }
 
 void StreamCall::on_rules_changed() {
@@ -127,6 +146,8 @@ void SlowReaderTimeout::on_timer(Instant) {
 void StreamCall::on_closed() {
   uncount();
   context().timers().stop(surplus_timer_);
+  context().timers().stop(stall_timer_);
+  context().stall_listeners().remove(stall_timer_);
   context().rules_listeners().remove(*this);
   if (!requires_leader_) return;
   context().role().listeners().remove(*this);

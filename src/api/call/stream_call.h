@@ -5,6 +5,10 @@
 // give up on that error. Our own watches end then without that header: their clients could not tell a server that is
 // cut off from a cluster in which nothing changes.
 //
+// A stalled server (node::Replica::is_stalled) ends every stream that is not about the server itself, whatever its
+// headers. That includes renewals, although they would work: a waiter that cannot be told of its grant must not keep
+// its place in line.
+//
 // A stream stays open when its token grows old, but not when its login is revoked or it loses a permission that it
 // needs. It then ends with "leader changed", so that the client reconnects and only its forbidden requests are refused.
 #pragma once
@@ -49,6 +53,18 @@ class StreamCall : public Call, public RoleListener, public RulesListener, publi
    private:
     StreamCall& call_;
   };
+  class StallTimer final : public StallListener, public TimerTarget {
+   public:
+    explicit StallTimer(StreamCall& call) : call_(call) {}
+    void on_stalled() override { call_.end_for_stall(); }
+    void on_timer(Instant /*now*/) override { call_.end_for_stall(); }
+
+   private:
+    StreamCall& call_;
+  };
+  [[nodiscard]] bool is_of_own_client() const;
+  void end_when_stalled();
+  void end_for_stall();
   // Only a stream that reads has a payer.
   [[nodiscard]] keyspace::NamespaceId team() const { return payer().is_set() ? payer() : callers_team_; }
   void uncount();
@@ -59,6 +75,7 @@ class StreamCall : public Call, public RoleListener, public RulesListener, publi
   size_t watch_count_ = 0;
   size_t key_bytes_ = 0;
   SurplusTimer surplus_timer_{*this};
+  StallTimer stall_timer_{*this};
   bool requires_leader_ = false;
 };
 

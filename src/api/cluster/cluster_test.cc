@@ -428,7 +428,8 @@ TEST_F(ClusterTest, Health) {
   EXPECT_EQ(http(cluster_, "/health").body, R"({"health":"true","reason":""})");
   EXPECT_EQ(http(cluster_, "/readyz").body, "ok\n");
   EXPECT_EQ(http(cluster_, "/readyz?verbose").body,
-            "[+]data_corruption ok\n[+]data_files ok\n[+]disk_space ok\n[+]linearizable_read ok\n[+]non_learner ok\n"
+            "[+]data_corruption ok\n[+]data_files ok\n[+]disk_space ok\n[+]disk_writes ok\n[+]linearizable_read "
+            "ok\n[+]non_learner ok\n"
             "[+]serializable_read ok\nok\n");
   EXPECT_EQ(http(cluster_, "/livez?verbose&exclude=serializable_read").body, "ok\n");
   EXPECT_EQ(http(cluster_, "/livez?verbose").body, "[+]serializable_read ok\nok\n");
@@ -454,7 +455,8 @@ TEST_F(ClusterTest, Health) {
   EXPECT_EQ(http(cluster_, "/health", leader).body, R"({"health":"false","reason":"RAFT NO LEADER"})");
   EXPECT_EQ(http(cluster_, "/readyz", leader).status, 503);
   EXPECT_EQ(http(cluster_, "/readyz", leader).body,
-            "[+]data_corruption ok\n[+]data_files ok\n[+]disk_space ok\n[-]linearizable_read failed: RAFT NO "
+            "[+]data_corruption ok\n[+]data_files ok\n[+]disk_space ok\n[+]disk_writes ok\n[-]linearizable_read "
+            "failed: RAFT NO "
             "LEADER\n[+]non_learner ok\n"
             "[+]serializable_read ok\n");
   EXPECT_EQ(http(cluster_, "/readyz?exclude=linearizable_read", leader).status, 200);

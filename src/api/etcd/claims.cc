@@ -41,6 +41,7 @@ class Claims::Claim final : public Waiter, public TimerTarget {
   void on_queue_outcome(ClaimQueue::Outcome outcome);
   // Refuses a claim that waits in a namespace that is leaving.
   void end_wait_if_moving();
+  void end_wait_and_keep_key();
 
   void on_applied(node::RequestId, const keyspace::Reply& reply) override;
   void on_refused(node::RequestId, ErrorId error) override;
@@ -214,6 +215,14 @@ void Claims::Claim::end_wait_if_moving() {
   owner.on_claim_refused(ErrorId::kNamespaceClosed);
 }
 
+// The key stays, as if this server had died. The client may repeat its call elsewhere with the same lease, and be
+// granted that very key, which a late release from here would then delete under its holder.
+void Claims::Claim::end_wait_and_keep_key() {
+  if (stage_ != Stage::kWaitingInQueue) return;
+  claims_.queue_.forget(id_);
+  refuse(ErrorId::kNoLeader);
+}
+
 void Claims::Claim::refuse(ErrorId error) {
   if (Owner* owner = std::exchange(owner_, nullptr)) owner->on_claim_refused(error);
   destroy_claim();
@@ -256,9 +265,12 @@ void Claims::Claim::on_timer(Instant now) {
   }
 }
 
-Claims::Claims(Context& context) : context_(context), recheck_job_(*this) {}
+Claims::Claims(Context& context) : context_(context), recheck_job_(*this) {
+  context_.stall_listeners().add(*this);
+}
 
 Claims::~Claims() {
+  context_.stall_listeners().remove(*this);
   context_.jobs().stop(recheck_job_);
 }
 
@@ -302,12 +314,20 @@ void Claims::on_applied() {
 
 void Claims::end_waits_in_moving_namespaces() {
   if (context_.keyspace().namespaces().blocked_by_moves().empty()) return;
+  tell_each(&Claim::end_wait_if_moving);
+}
+
+void Claims::on_stalled() {
+  if (queue_.waiters() > 0) tell_each(&Claim::end_wait_and_keep_key);
+}
+
+void Claims::tell_each(void (Claim::*news)()) {
   std::vector<Id> ids;
   ids.reserve(claims_.size());
   for (const auto& [id, claim] : claims_) ids.push_back(id);
   std::ranges::sort(ids);
   for (const Id id : ids) {
-    if (const auto found = claims_.find(id); found != claims_.end()) found->second->end_wait_if_moving();
+    if (const auto found = claims_.find(id); found != claims_.end()) (*found->second.*news)();
   }
 }
 

@@ -13,7 +13,7 @@
 
 namespace conclave::api {
 
-class Claims {
+class Claims final : public StallListener {
  public:
   using Id = uint64_t;
 
@@ -43,7 +43,7 @@ class Claims {
   explicit Claims(Context& context);
   Claims(const Claims&) = delete;
   Claims& operator=(const Claims&) = delete;
-  ~Claims();
+  ~Claims() override;
 
   Id make(ClaimRequest request, Owner& owner);
   // Deletes a waiting claim whose caller has disconnected. Does nothing if it was already granted or lost.
@@ -52,6 +52,8 @@ class Claims {
   // Call this after each applied entry.
   void on_applied();
   void before_state_replaced();
+  // Ends the waits, because this server would not learn of a grant.
+  void on_stalled() override;
   [[nodiscard]] size_t size() const { return claims_.size(); }
   [[nodiscard]] size_t waiting() const { return queue_.waiters(); }
   [[nodiscard]] size_t waiting_below(const std::string& prefix) const { return queue_.waiting_below(prefix); }
@@ -70,6 +72,8 @@ class Claims {
   void apply_queue_decisions();
   void recheck_all();
   void end_waits_in_moving_namespaces();
+  // Calls a function of each claim, which may destroy claims.
+  void tell_each(void (Claim::*news)());
 
   Context& context_;
   coordination::ClaimQueue queue_{coordination::ClaimQueue::Scope::kWholePrefix};

@@ -33,8 +33,7 @@ bool is_starting(Context& context) {
 }
 
 health::HealthCheckResponse::ServingStatus serving_status_of(Context& context) {
-  const bool is_serving = context.role().has_leader() && !is_starting(context) &&
-                          !context.replica().is_stalled(context.now()) && health_failure(context).empty();
+  const bool is_serving = context.role().has_leader() && !is_starting(context) && health_failure(context).empty();
   return is_serving ? health::HealthCheckResponse::SERVING : health::HealthCheckResponse::NOT_SERVING;
 }
 

@@ -57,7 +57,7 @@ struct Check {
   Duration retry_after{};
 };
 constexpr std::string_view kLiveChecks[] = {"serializable_read"};
-constexpr std::string_view kReadyChecks[] = {"data_corruption",   "data_files",  "disk_space",
+constexpr std::string_view kReadyChecks[] = {"data_corruption",   "data_files",  "disk_space",       "disk_writes",
                                              "linearizable_read", "non_learner", "serializable_read"};
 
 // Extracts the check's name from a path such as "/readyz/non_learner". Returns an empty name for the bare prefix `all`,
@@ -186,11 +186,14 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
           !context_.replica().raft().status().voter && !context_.replica().is_serving_replica(context_.options().self);
       const bool corrupt = context_.alarms().is_active(AlarmKind::kCorrupt);
       // With a full disk this server stops replicating, so clients should use another one.
-      const bool is_full = context_.replica().storage_state() == node::StorageState::kLogFull;
-      const bool has_lost_files = context_.replica().storage_state() == node::StorageState::kFilesLost;
+      const node::StorageState storage = context_.replica().storage_state(context_.now());
+      const bool is_full = storage == node::StorageState::kLogFull;
+      const bool has_lost_files = storage == node::StorageState::kFilesLost;
+      const bool is_hanging = storage == node::StorageState::kHanging;
       answer(response_for_checks({{.name = "data_corruption", .failure = corrupt ? "alarm activated: CORRUPT" : ""},
                                   {.name = "data_files", .failure = has_lost_files ? kFilesLostReason : ""},
                                   {.name = "disk_space", .failure = is_full ? "the disk is full" : ""},
+                                  {.name = "disk_writes", .failure = is_hanging ? "the disk hangs" : ""},
                                   {.name = "linearizable_read", .failure = reason, .retry_after = retry_after},
                                   {.name = "non_learner", .failure = learner ? "this server is a learner" : ""},
                                   {.name = "serializable_read"}},

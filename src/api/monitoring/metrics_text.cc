@@ -86,7 +86,7 @@ void add_disk(const DiskMetrics& disk, node::StorageState storage, std::string& 
   out += "# HELP conclave_storage_state 1 for the present state of this server's storage, and 0 for the others.\n";
   out += "# TYPE conclave_storage_state gauge\n";
   using enum node::StorageState;
-  for (const node::StorageState state : {kOk, kLow, kNoSnapshotRoom, kLogFull, kFilesLost})
+  for (const node::StorageState state : {kOk, kLow, kNoSnapshotRoom, kLogFull, kFilesLost, kHanging})
     out += fmt::format("conclave_storage_state{{state=\"{}\"}} {}\n", to_string(state), state == storage ? 1 : 0);
   out += "# HELP conclave_wal_write_seconds The duration of the last log write, and of the one in progress.\n";
   out += "# TYPE conclave_wal_write_seconds gauge\n";
@@ -450,7 +450,7 @@ std::string metrics_text(Context& context, const SessionsHost& sessions, Duratio
   add_namespace_metrics(context, out);
   add_sessions(sessions, out);
   sessions.coordinator().add_metrics(keyspace.store(), context.now(), out);
-  if (context.options().disk) add_disk(context.options().disk(), replica.storage_state(), out);
+  if (context.options().disk) add_disk(context.options().disk(), replica.storage_state(context.now()), out);
   if (context.options().network) add_network(context.options().self, context.options().network(), out);
   if (context.options().process) add_process(context.options().process(), out);
   if (context.options().backups) add_backups(context.options().backups(), out);

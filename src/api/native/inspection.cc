@@ -23,6 +23,7 @@ class HostedInspection final : public SlicedCall, public TimerTarget, public coo
   // Keys must not be read while a large entry is only partly applied.
   bool build(uint32_t& units) override { return !context().keyspace().is_busy() && call_->run_step(units); }
   void on_timer(Instant now) override {
+    if (awaited_key_ && context().is_stalled()) return fail(native_error(keyspace::ErrorId::kNoLeader));
     stop_waiting();
     call_->on_timer(now);
   }

@@ -226,8 +226,15 @@ std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
 Failure Endpoints::failure_of(const Answer& answer) {
   const bool is_silence =
       answer.status.code == net::grpc_code::kUnavailable || answer.status.code == net::grpc_code::kDeadlineExceeded;
-  const std::string cause = is_silence ? describe_critical_finding(view(kDiagnosisTimeout)) : "";
-  if (cause.empty()) return failure_from_status(answer);
+  const std::optional<v1::StatusResponse> cluster = is_silence ? view(kDiagnosisTimeout) : std::nullopt;
+  const std::string cause = describe_critical_finding(cluster);
+  if (cause.empty()) {
+    Failure failure = failure_from_status(answer);
+    const bool is_refused = reason::reported_as(answer.status.reason) == reason::kNoQuorum;
+    if (is_refused && !answer.may_have_applied && cluster && cluster->has_quorum())
+      failure.hint = "Nothing was changed. The cluster has a quorum, so ask another server. See `conclave status`.";
+    return failure;
+  }
   Failure failure = answer.may_have_applied ? unknown_outcome_failure(cause) : Failure{kUnavailable, cause, ""};
   failure.reason = answer.status.reason;
   return failure;

@@ -155,8 +155,27 @@ std::string disk_text(const v1::ServerCondition& condition) {
   const node::StorageState storage = server::storage_state_of(condition);
   if (storage == node::StorageState::kFilesLost) return "lost";
   if (storage == node::StorageState::kLogFull) return "full";
+  if (storage == node::StorageState::kHanging) return "hangs";
   if (storage == node::StorageState::kNoSnapshotRoom) return "nearly full";
   return fmt::format("{:.1f} ms", condition.disk_us() / 1000.0);
+}
+
+// Returns a line with each server's share, or nothing unless the total exceeds `idle_max`.
+std::string shares_text(const v1::StatusResponse& view, std::string_view what,
+                        uint64_t (v1::ServerCondition::*count_of)() const, uint64_t idle_max) {
+  std::map<std::string, uint64_t> counts;
+  uint64_t total = 0;
+  for (const v1::ServerStatus& server : view.servers()) {
+    // The last report of a server that is down may be old.
+    if (server.is_down() || !server.condition().has_sessions()) continue;
+    total += counts[server.name()] = (server.condition().*count_of)();
+  }
+  if (counts.size() < 2 || total <= idle_max) return "";
+  std::vector<std::string> parts;
+  parts.reserve(counts.size());
+  for (const auto& [name, count] : counts)
+    parts.push_back(fmt::format("{} {} ({}%)", name, count, ((100 * count) + (total / 2)) / total));
+  return fmt::format("{}: {}\n", what, fmt::join(parts, ", "));
 }
 
 std::string view_text(const v1::StatusResponse& view, int64_t now) {
@@ -200,6 +219,10 @@ std::string view_text(const v1::StatusResponse& view, int64_t now) {
         fmt::format("spares have replaced {}; the last was {}, by {}\n", format_count(view.voters_replaced(), "voter"),
                     view.last_replaced_voter(), view.last_replacing_spare());
   }
+  text += shares_text(view, "sessions", &v1::ServerCondition::sessions, 0);
+  // This command and the one before it may have had a connection to each server.
+  text += shares_text(view, "connections", &v1::ServerCondition::connections,
+                      2 * static_cast<uint64_t>(view.servers_size()));
   text += backup_ages_text(view);
   if (!view.is_leaders_view()) {
     const bool is_led =

@@ -19,6 +19,7 @@ constexpr uint64_t kStateBytesPerMargin = 32;
 constexpr Duration kTimelineGrace = std::chrono::seconds(10);
 // One chunk on a slow link, or the verification of a large snapshot, can take this long.
 constexpr Duration kFollowerPauseMax = std::chrono::minutes(2);
+constexpr Duration kHangingAfterMin = std::chrono::seconds(2);
 
 }  // namespace
 
@@ -89,7 +90,18 @@ bool DiskBudget::has_lost_snapshot() const {
   return space_.has_snapshot_failed && space_.newest_snapshot && *space_.newest_snapshot < space_.log.snapshot;
 }
 
-StorageState DiskBudget::storage_state() const {
+// Whoever runs on slow disks has raised the election timeout.
+bool DiskBudget::is_hanging(Instant now) const {
+  return driver_.disk_silent_since() <= now - std::max(kHangingAfterMin, 2 * raft_.options().election_timeout);
+}
+
+// Writes also wait while the log is full or lost, which is then the cause to name.
+StorageState DiskBudget::storage_state(Instant now) const {
+  const StorageState files = state_of_files();
+  return files < StorageState::kLogFull && is_hanging(now) ? StorageState::kHanging : files;
+}
+
+StorageState DiskBudget::state_of_files() const {
   if (has_lost_snapshot()) return StorageState::kFilesLost;
   if (log_state_ != StorageState::kOk) return log_state_;
   if (lacks_snapshot_space()) return StorageState::kNoSnapshotRoom;

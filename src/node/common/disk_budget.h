@@ -33,7 +33,11 @@ class DiskBudget {
   void measure_if_due(Instant now);
   void on(Instant now, const SpaceMeasured& result);
   void on(const LogStateChanged& result) { log_state_ = storage_state_of(result); }
-  [[nodiscard]] StorageState storage_state() const;
+  [[nodiscard]] StorageState storage_state(Instant now) const;
+  // The same, without regard to a disk that hangs.
+  [[nodiscard]] StorageState state_of_files() const;
+  // Returns whether the log is full, is lost or hangs.
+  [[nodiscard]] bool cannot_store(Instant now) const { return log_state_ != StorageState::kOk || is_hanging(now); }
   [[nodiscard]] bool is_log_full() const { return log_state_ == StorageState::kLogFull; }
   [[nodiscard]] bool has_lost_log() const { return log_state_ == StorageState::kFilesLost; }
   // Returns whether the snapshot that a restart needs is gone, and there is no room to write it again.
@@ -56,6 +60,7 @@ class DiskBudget {
   [[nodiscard]] uint64_t free_bytes_asked_of_timeline(Instant now) const;
 
  private:
+  [[nodiscard]] bool is_hanging(Instant now) const;
   [[nodiscard]] uint64_t snapshot_bytes() const;
   [[nodiscard]] uint64_t margin_bytes() const;
   // Returns what is missing for one snapshot, the log's spare segments and `more_bytes`.

@@ -44,7 +44,7 @@ TEST_F(DiskBudgetTest, ADiskWithoutASizeLacksNothing) {
   measure_for(1);
   EXPECT_EQ(budget().free_bytes(), std::nullopt);
   EXPECT_EQ(budget().missing_bytes(), 0U);
-  EXPECT_EQ(budget().storage_state(), StorageState::kOk);
+  EXPECT_EQ(budget().state_of_files(), StorageState::kOk);
 }
 
 TEST_F(DiskBudgetTest, AShortfallCountsOnlyBelowASegmentOrWhileTheFirstSnapshotIsDue) {
@@ -52,7 +52,7 @@ TEST_F(DiskBudgetTest, AShortfallCountsOnlyBelowASegmentOrWhileTheFirstSnapshotI
   const auto lacks_space_with = [this](uint64_t free_bytes) {
     space_.free_bytes = free_bytes;
     group_.replica(1).on_storage(group_.now, space_);
-    return budget().storage_state() == StorageState::kNoSnapshotRoom;
+    return budget().state_of_files() == StorageState::kNoSnapshotRoom;
   };
   EXPECT_TRUE(lacks_space_with(kSegment - 1));
   EXPECT_FALSE(lacks_space_with(kSegment));

@@ -29,6 +29,7 @@ Replication replication_of(const raft::Raft& raft, const raft::Peer& peer, bool 
 
 std::string describe_storage_problem(StorageState state, std::string_view name) {
   if (state == StorageState::kFilesLost) return fmt::format("{} has lost its files", name);
+  if (state == StorageState::kHanging) return fmt::format("the disk of {} hangs", name);
   return fmt::format("the disk of {} {}", name,
                      state == StorageState::kNoSnapshotRoom ? "has no room for a snapshot" : "is full");
 }

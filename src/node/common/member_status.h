@@ -25,12 +25,14 @@ enum class StorageState : uint8_t {
   kNoSnapshotRoom,  // it works, but cannot free its log, which will soon be full
   kLogFull,         // it stores entries only until its current segment ends
   kFilesLost,       // a file was deleted, replaced or truncated, so it stores nothing
+  kHanging,         // no write has ended for seconds. It is not announced, because the leader sees that by itself
 };
 inline constexpr StorageState kReliableStorageMax = StorageState::kLow;
 
 // Returns the state's name in metrics and reports.
 [[nodiscard]] constexpr std::string_view to_string(StorageState state) {
-  constexpr std::array<std::string_view, 5> kNames = {"ok", "low", "no_snapshot_room", "log_full", "files_lost"};
+  constexpr std::array<std::string_view, 6> kNames = {"ok",       "low",        "no_snapshot_room",
+                                                      "log_full", "files_lost", "hanging"};
   return kNames.at(static_cast<size_t>(state));
 }
 // Says why the cluster cannot rely on the storage of the member with this name.

@@ -63,6 +63,7 @@ void RaftDriver::on(Instant now, const WritePersisted& result) {
     unsynced_bytes_ -= unsynced_writes_.front().second;
     unsynced_writes_.pop_front();
   }
+  disk_silent_since_ = unsynced_writes_.empty() ? kNever : now;
   step(now, raft::WriteDone{.sequence = result.sequence});
 }
 
@@ -145,6 +146,7 @@ void RaftDriver::process_output(Instant now) {
     for (size_t i = 0; i < output_.write->entries.size(); ++i) bytes += output_.write->entries[i].payload.size();
     unsynced_writes_.emplace_back(last_write_, bytes);
     unsynced_bytes_ += bytes;
+    disk_silent_since_ = std::min(disk_silent_since_, now);
     host_.store(PersistJob{.sequence = output_.write->sequence,
                            .batch = make_batch(*output_.write, now),
                            .releases_through = output_.write->snapshot ? output_.write->keep_from.prev() : LogIndex()});

@@ -47,6 +47,8 @@ class RaftDriver {
   // Returns whether this log is full, or so many others that no majority has space. Other writes would then use up the
   // room that releases and deletions need.
   [[nodiscard]] bool takes_only_releases() const;
+  // Returns since when writes have been waiting for the disk without any of them ending, or kNever.
+  [[nodiscard]] Instant disk_silent_since() const { return disk_silent_since_; }
   [[nodiscard]] Instant next_deadline() const;
 
   void step(Instant now, const raft::Input& input);
@@ -96,6 +98,7 @@ class RaftDriver {
   WriteSequence last_write_;
   std::deque<std::pair<WriteSequence, size_t>> unsynced_writes_;  // with the bytes of their entries
   size_t unsynced_bytes_ = 0;
+  Instant disk_silent_since_ = kNever;
   Backlog backlog_;
   std::map<NodeId, MemberCondition> conditions_;  // of this server and of the connected peers
 

@@ -194,6 +194,22 @@ void ReadQueue::serve_ready_reads() {
   serve_up_to(reads_awaiting_revision_, state_.keyspace().revision(), count);
 }
 
+void ReadQueue::refuse_reads_that_need_entries() {
+  // Dequeue first, because the callbacks may submit new requests.
+  std::vector<RequestId> refused;
+  const auto take_beyond = [&refused](auto& waiting, auto reached) {
+    std::erase_if(waiting, [&](const auto& each) {
+      if (each.first <= reached || each.second.is_local) return false;
+      refused.push_back(each.second.request_id);
+      return true;
+    });
+  };
+  take_beyond(confirmed_reads_, raft_.commit());
+  take_beyond(reads_awaiting_revision_, state_.keyspace().revision());
+  pending_read_count_ -= refused.size();
+  for (const RequestId request_id : refused) context_.clients->on_read_refused(request_id, RequestRefusal::kNoLeader);
+}
+
 std::vector<ReadQueue::LeaseRequest> ReadQueue::follow_up_forwarded(Instant now) {
   std::vector<LeaseRequest> late;
   for (auto at = forwarded_keep_alives_.begin(); at != forwarded_keep_alives_.end();) {

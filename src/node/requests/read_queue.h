@@ -48,6 +48,8 @@ class ReadQueue {
   // server applied it. Once the read index is applied, every grant that preceded the keep-alive is visible.
   void recheck_unknown_leases(Instant now);
   void serve_ready_reads();
+  // For a server that gets no further entries. Local reads go on, and fall back on what it has.
+  void refuse_reads_that_need_entries();
   void expire(Instant now);
 
  private:

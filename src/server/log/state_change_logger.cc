@@ -107,6 +107,11 @@ void StateChangeLogger::poll(Instant now, const node::Replica& replica, const ra
         "snapshot_lost",
         "the snapshot was deleted, and the disk has no room for another. Do not stop this server: free some space");
   }
+  const bool was_stalled = std::exchange(is_stalled_, replica.is_stalled(now));
+  if (is_stalled_ && !was_stalled) {
+    log_warning("stalled", "this server cannot store, and has fallen behind; sending its clients to the other servers",
+                {{"storage", std::string(to_string(replica.storage_state(now)))}});
+  }
   const bool lags = replica.is_lagging(now);
   if (std::exchange(is_lagging_, lags) == lags) return;
   const LogFields at = {{"applied", fmt::format("{}", replica.applied())},

@@ -33,6 +33,7 @@ class StateChangeLogger {
   std::vector<api::Alarm> alarms_;
   uint64_t snapshots_installed_ = 0;
   bool is_lagging_ = false;
+  bool is_stalled_ = false;
   bool has_lost_snapshot_ = false;
   bool has_logged_rollback_ = false;
   bool has_logged_rise_ = false;

@@ -156,7 +156,8 @@ class ViewBuilder {
       count_as_down(server, "it has forgotten entries that it had acknowledged",
                     "Its machine was probably put back to a snapshot. Start any other server that is down. Then "
                     "restart this one, and the leader admits it anew.");
-    } else if (server.condition().disk_us() >= 2 * kSlowDiskMicroseconds) {
+    } else if (server.condition().disk_us() >= 2 * kSlowDiskMicroseconds ||
+               storage_state_of(server.condition()) == node::StorageState::kHanging) {
       count_as_down(server, "its disk hangs",
                     "Check its disk and the kernel's log. It catches up by itself once the write ends. If the disk is "
                     "broken and the others have a quorum without it, start it with an empty directory on another.");
@@ -169,7 +170,8 @@ class ViewBuilder {
     } else if (!status.is_responding()) {
       count_as_down(
           server, "it does not answer the leader",
-          "Read its log. If a copy of its directory has run elsewhere, stop that copy and restart the server.");
+          "Check the network between them: a link that drops large packets, as with a wrong MTU, still passes pings. "
+          "Read its log too. If a copy of its directory has run elsewhere, stop that copy and restart the server.");
     } else {
       count_as_down(
           server, "it has not caught up",

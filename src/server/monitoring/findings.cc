@@ -175,8 +175,12 @@ class Diagnosis {
     } else if (!inputs_.has_leader) {
       report_no_leader();
     } else if (view_.voters() > 2 && surplus == 0) {
+      // A restart does not help a server that cannot store, and may destroy its data or fail for lack of space.
+      const bool does_any_run = std::ranges::any_of(
+          down, [this](const v1::ServerStatus* server) { return is_running_without_replicating(*server); });
       add_finding(kWarning, "no_spare", "one more failure stops the cluster",
-                  "Restart or replace the servers that are down.");
+                  does_any_run ? "Follow the advice for each server that is down."
+                               : "Restart or replace the servers that are down.");
     }
   }
 

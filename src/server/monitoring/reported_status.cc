@@ -20,6 +20,7 @@ void report_storage_state(StorageState state, v1::ServerCondition& condition) {
 StorageState storage_state_of(const v1::ServerCondition& condition) {
   if (!condition.lost_file().empty()) return StorageState::kFilesLost;
   if (condition.storage() == to_string(StorageState::kNoSnapshotRoom)) return StorageState::kNoSnapshotRoom;
+  if (condition.storage() == to_string(StorageState::kHanging)) return StorageState::kHanging;
   if (condition.disk_full()) return StorageState::kLogFull;
   return condition.disk_missing_bytes() > 0 ? StorageState::kLow : StorageState::kOk;
 }

@@ -177,7 +177,7 @@ class ReportingCluster {
     v1::ServerStatus& server = *view.mutable_servers(1);
     v1::ServerCondition& condition = *server.mutable_condition();
     condition.set_disk_missing_bytes(cluster_.server(2).replica->disk_budget().missing_bytes());
-    report_storage_state(cluster_.server(2).replica->storage_state(), condition);
+    report_storage_state(cluster_.server(2).replica->storage_state(cluster_.clock.instant), condition);
     if (state_ == StorageState::kFilesLost) condition.set_lost_file("wal/manifest");
     if (!condition.lost_file().empty()) {
       server.set_is_down(true);

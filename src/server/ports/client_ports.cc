@@ -69,6 +69,14 @@ void ClientPorts::flush() {
   if (ops_server_) ops_server_->flush();
 }
 
+void ClientPorts::send_clients_away_if(bool is_stalled, Instant now) {
+  // A client that lists this server beside the others comes back each time, which costs a handshake.
+  constexpr Duration kInterval = std::chrono::seconds(3);
+  if (!is_stalled || now < next_sending_away_at_) return;
+  next_sending_away_at_ = now + kInterval;
+  server_->ask_clients_to_reconnect();
+}
+
 void ClientPorts::drain() {
   server_->drain();
   admin_socket_.drain();

@@ -29,6 +29,9 @@ class ClientPorts {
   [[nodiscard]] uint64_t descriptors_max() const { return descriptors_max_; }
   [[nodiscard]] std::vector<std::string> advertised_urls() const;
   void flush();
+  // Call this regularly. A client behind a load balancer reaches another server only on a new connection, and a stalled
+  // server may be chosen again. So it keeps asking its clients to reconnect.
+  void send_clients_away_if(bool is_stalled, Instant now);
 
   // The next three functions skip the health check port, which keeps serving until the process exits.
   void drain();
@@ -42,6 +45,7 @@ class ClientPorts {
   const ServerOptions& options_;
   const StartupPlan& plan_;
   uint64_t descriptors_max_ = 0;
+  Instant next_sending_away_at_{};
   net::ClientCertificates certificates_;
   std::unique_ptr<net::Server> server_;
   AdminSocket admin_socket_;

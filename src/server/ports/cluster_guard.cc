@@ -24,7 +24,7 @@ v1::IdentifyResponse identify(const ServedCluster& cluster) {
   if (cluster.raft == nullptr || cluster.raft->membership().members().empty()) return response;
   response.set_cluster_id(fmt::format("{:x}", cluster.name.id));
   response.set_generation(fmt::format("{:x}", cluster.name.generation));
-  response.set_has_leader(cluster.raft->leader().is_set());
+  response.set_has_leader(cluster.raft->leader().is_set() && !cluster.is_stalled);
   response.set_voters(static_cast<uint32_t>(
       std::ranges::count(cluster.raft->membership().members(), MemberRole::kVoter, &Member::role)));
   if (cluster.raft->status().voter) response.set_voter_id(fmt::format("{:x}", cluster.self.value()));

@@ -1,10 +1,13 @@
 #!/usr/bin/python3
-"""A real Kubernetes control plane keeps its objects and its work through killed leaders, a restore and an import from etcd.
+"""A real Kubernetes control plane keeps its objects and its work through killed leaders, a full disk, a restore and an import from etcd.
 
 control_plane_test.py [--conclave BINARY] [unittest's arguments]
 Takes kube-apiserver, kube-controller-manager and kube-scheduler from PATH, and ends with 77 without them.
 """
+import contextlib
+import functools
 import json
+import os
 import pathlib
 import shutil
 import signal
@@ -15,9 +18,11 @@ import unittest
 import urllib.error
 from typing import Any
 
+import own_disks
 from control_plane import LIMIT, PROGRAMS, ControlPlane
 
 from harness import HOST, SKIPPED, cluster, suite
+from harness.calls import encoded, fetch
 from harness.child import popen
 from harness.suite import OPTIONS
 from harness.wait import wait_until
@@ -127,6 +132,33 @@ class Kubernetes(unittest.TestCase):
         self.assertLessEqual({each["metadata"]["uid"] for each in created}, set(self.uids().values()))
         for program in ("kube-controller-manager", "kube-scheduler"):
             self.assertEqual(self.plane.call("GET", f"{LEASES}/{program}")["spec"]["leaseTransitions"], 0)
+
+    @unittest.skipUnless(os.geteuid() == 0, "disks of its own need root")
+    def test_a_follower_with_a_full_disk(self) -> None:
+        own_disks.enter_mount_namespace()
+        own_disks.mount_disks(self, self.store, "400m")
+        self.store.start()
+        self.begin_on(self.store)
+        leader = self.store.leader()
+        sick = next(server for server in self.store.servers if server is not leader)
+        # The API server has a watch for each kind of object, at any of the servers. So some of these are at the sick one.
+        paths = [f"/api/v1/namespaces/default/{kind}" for kind in ("configmaps", "secrets", "serviceaccounts", "endpoints", "limitranges",
+                                                                   "resourcequotas")]
+        paths += [f"/apis/{group}/v1/namespaces/default/{kind}" for group, kind in (
+            ("rbac.authorization.k8s.io", "roles"), ("coordination.k8s.io", "leases"), ("policy", "poddisruptionbudgets"),
+            ("networking.k8s.io", "networkpolicies"))]
+        watches = [self.enterContext(self.plane.open("GET", f"{path}?watch=1&fieldSelector=metadata.name=late")) for path in paths]
+        with (sick.data / "somebody-elses").open("wb", buffering=0) as file, contextlib.suppress(OSError):
+            while file.write(bytes(1 << 20)):
+                pass
+        filler = {"key": encoded("filler"), "value": encoded(os.urandom(500_000))}
+        wait_until("it is behind", lambda: fetch(leader, "/v3/kv/put", filler) and "event=lag_began" in sick.log.read_text()
+                   and "event=disk_full" in sick.log.read_text() and fetch(sick, "/health").status != 200, LIMIT, pause=0)
+        for path, watch in zip(paths, watches, strict=True):
+            created = wait_until(f"{path} takes a write", functools.partial(self.plane.call, "POST", path, {"metadata": {"name": "late"}}),
+                                 LIMIT)
+            self.assertEqual(json.loads(watch.readline()), {"type": "ADDED", "object": created})
+        self.scale(4)
 
     def test_a_restore(self) -> None:
         self.store.start()

@@ -103,6 +103,16 @@ class FullDisk(BesideASickVoter):
         self.expect_the_others_to_be_needed(sick, f"the disk of {sick.name} is full")
         self.expect_it_can_be_taken_out(sick)
 
+    def test_a_full_follower_sends_its_clients_away(self):
+        self.cluster.start()
+        leader = self.cluster.leader()
+        sick = next(server for server in self.servers if server is not leader)
+
+        def fill_to_the_end_of_its_log():
+            self.fill(sick)
+            wait_until("it is behind", lambda: self.write(leader) and "event=stalled" in sick.log.read_text(), limit=120, pause=0)
+        self.expect_it_to_send_its_clients_away(sick, fill_to_the_end_of_its_log, "log_full", "its disk is full")
+
     def test_a_waiting_stop_gets_no_permit_while_a_full_server_frees_its_log_and_restarts(self):
         sick, healthy = self.servers[:2]
         # The log needs four segments of 64 MiB. This holds three, and the snapshots that free them.

@@ -56,6 +56,14 @@ class HangingDisk(BesideASickVoter):
         wait_until("it is called slow", lambda: "disk_slow" in self.findings(code=None))
         wait_until("that ends without a write", lambda: "disk_slow" not in self.findings(code=None), limit=90, pause=1)
 
+    def test_a_follower_sends_its_clients_away_until_its_disk_is_back(self):
+        self.cluster.start()
+        leader = self.cluster.leader()
+        sick = next(server for server in self.servers if server is not leader)
+        self.expect_it_to_send_its_clients_away(sick, self.flag(sick).touch, "hanging", "its disk hangs")
+        self.flag(sick).unlink()
+        self.cluster.wait_healthy()
+
     def test_steps_in_a_quiet_cluster(self):
         self.cluster.start()
         self.check_steps()

@@ -1,0 +1,1 @@
+../../server/operations/own_disks.py
