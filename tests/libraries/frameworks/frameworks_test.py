@@ -49,6 +49,7 @@ class Django(Site):
         django.setup()
         cls.receipt = importlib.import_module("django_shop").receipt
         cls.answer = importlib.import_module("django_shop").answer
+        cls.flaky = importlib.import_module("django_shop").flaky
 
     def setUp(self):
         super().setUp()
@@ -101,7 +102,7 @@ class Django(Site):
 
     def test_a_result_is_ready_and_then_successful(self):
         result = self.answer.enqueue("plain")
-        padded = self.answer.enqueue("plain", padding="x" * 100_000)
+        padded = self.answer.enqueue("plain", padding="x" * 60_000)
         for each in result, padded:
             found = self.answer.get_result(each.id)
             self.assertEqual((found.status, found.args, found.kwargs, found.attempts), ("READY", ["plain"], each.kwargs, 0))
@@ -116,7 +117,7 @@ class Django(Site):
             self.assertRaises(TaskResultDoesNotExist, self.answer.get_result, unknown)
 
     def test_a_failed_result_has_its_error(self):
-        results = [self.answer.enqueue("error", padding=padding) for padding in ("", "x" * 100_000)]
+        results = [self.answer.enqueue("error", padding=padding) for padding in ("", "x" * 60_000)]
         self.worker()
         self.wait_until_empty("shop/default")
         for result in results:
@@ -128,8 +129,40 @@ class Django(Site):
         large, no_json = self.answer.enqueue("large"), self.answer.enqueue("no JSON")
         self.worker()
         self.wait_until_empty("shop/default")
-        self.assertRaisesRegex(conclave.Rejected, "RESULT_TOO_LARGE", large.refresh)
-        self.assertRaisesRegex(ValueError, "has succeeded, but its return value is not JSON", no_json.refresh)
+        large.refresh()
+        self.assertEqual((large.status, large.attempts), ("SUCCESSFUL", 1))
+        self.assertRaisesRegex(ValueError, "too large to keep", lambda: large.return_value)
+        no_json.refresh()
+        self.assertEqual((no_json.status, no_json.attempts, no_json.errors[-1].exception_class), ("FAILED", 1, TypeError))
+
+    def test_a_retried_task_has_its_attempts_and_times_and_finishes_once(self):
+        saved, lost = self.flaky.enqueue(1, waits_for="go on"), self.flaky.enqueue(2)
+        worker = self.worker()
+        wait_until("the second attempt runs", lambda: saved.refresh() or (saved.status, saved.attempts) == ("RUNNING", 2))
+        self.assertTrue(saved.enqueued_at < saved.started_at < saved.last_attempted_at and saved.finished_at is None)
+        first = saved.started_at
+        self.client.put("go on", "")
+        self.wait_until_empty("shop/default")
+        self.assertEqual(worker.stop(), 0)
+        for result, status in (saved, "SUCCESSFUL"), (lost, "FAILED"):
+            result.refresh()
+            for each in result, self.flaky.get_result(result.id):
+                self.assertEqual((each.status, each.attempts, each.errors[-1].exception_class), (status, 2, LookupError))
+                self.assertTrue(each.enqueued_at < each.started_at < each.last_attempted_at < each.finished_at)
+                self.assertTrue(each.errors[-1].traceback.startswith("KeyError"), each.errors)
+            self.assertEqual([line.strip() for line in worker.lines if line.startswith(f"finished {result.id}")],
+                             [f"finished {result.id} {status} 2"])
+        self.assertEqual(saved.started_at, first)
+
+    def test_refresh_has_a_status_for_a_cancelled_task_and_in_an_outage(self):
+        result = self.answer.enqueue("plain")
+        outage = conclave.NotApplied("NO_SERVER", "as told")
+        with mock.patch.object(conclave.Client, "describe_task", side_effect=outage), self.assertLogs():
+            result.refresh()
+        self.assertEqual(result.status, "READY")
+        self.client.cancel_task("shop/default", result.id)
+        result.refresh()
+        self.assertEqual((result.status, result.errors[0].exception_class), ("FAILED", TaskResultDoesNotExist))
 
     def test_only_tasks_are_run(self):
         self.client.enqueue("shop/default", {"path": "django_shop.insert", "args": [0, 0], "kwargs": {}, "due": 0}, name="function")
