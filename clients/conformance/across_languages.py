@@ -4,14 +4,31 @@
 across_languages.py --driver 'COMMAND' --driver 'COMMAND' ... [--conclave BINARY] [unittest's arguments]
 """
 import base64
+import fnmatch
+import itertools
 import json
 import os
+import pathlib
 import sys
 
-from scenario import Driver, Scenario, wait_until
+from scenario import Driver, Scenario, language, wait_until
 
 from harness import SKIPPED, suite
 from harness.calls import encoded
+
+VALUES = json.loads((pathlib.Path(__file__).parent / "values/cases.json").read_text(encoding="utf-8"))
+
+
+def expected_of(case, sender, receiver, is_result):
+    """Returns None if the value must not arrive."""
+    def matches(pattern):
+        return fnmatch.fnmatch(f"{sender}>{receiver}", pattern)
+
+    differs = case.get("differs", {}) | (case.get("differs_as_result", {}) if is_result else {})
+    for pattern, text in differs.items():
+        if matches(pattern):
+            return text
+    return None if any(map(matches, case.get("fails", []))) else case.get("arrives", case.get("text"))
 
 
 class AcrossLanguages(Scenario):
@@ -25,7 +42,7 @@ class AcrossLanguages(Scenario):
             outcome = self.ask("queue/outcome", queue=queue, task=task, wait_ms=1000)
             return outcome if outcome.get("state") == "DONE" or outcome.get("error") else None
 
-        self.put(f"{queue}/{task}", json.dumps(value))
+        self.put(f"{queue}/{task}", value if isinstance(value, bytes) else json.dumps(value))
         return wait_until(f"{queue}/{task} is done or has failed", finished)
 
     def test_each_language_calls_the_job_of_each(self):
@@ -49,6 +66,41 @@ class AcrossLanguages(Scenario):
                 self.assertRegex(self.outcome_of(queue, "wrong", {"a": 2, "b": "text"}).get("error", ""), r"\b[bB]\b")
                 worker.drain()
                 worker.expect("returned", name=queue)
+
+    def test_each_value_arrives_as_it_was_sent_or_fails(self):
+        self.wait_for_features()
+        drivers = {language(command).split()[0]: Driver(self, self.cluster.endpoints, 30, 30, {}, (), command)
+                   for command in suite.OPTIONS.driver}
+        self.drivers = list(drivers.values())
+        for name, driver in drivers.items():
+            driver.do("work_values", name=name)
+        for number, case in enumerate(VALUES):
+            calls = self.put_text(case, f"case{number}", drivers) if "json" in case else self.send_value(case, f"case{number}", drivers)
+            for sender, receiver, is_result, answer in calls:
+                with self.subTest(case=case, sender=sender, receiver=receiver, is_result=is_result):
+                    if (expected := expected_of(case, sender, receiver, is_result)) is None:
+                        self.assertRegex(answer.get("error", str(answer)), case.get("error", "(?i)orderId|other"))
+                    else:
+                        self.assertEqual(answer.get("text", answer), expected)
+        for name, driver in drivers.items():
+            driver.drain()
+            driver.expect("returned", name=name)
+
+    def send_value(self, case, label, drivers):
+        """Sends it from each language to each, as an argument and as a result."""
+        sent, received, calls = case["kind"], case.get("as", case["kind"]), []
+        for sender, receiver, is_result in itertools.product(drivers, drivers, (False, True)):
+            caller, queue, kind = ((receiver, f"{sender}/make/{sent}", received) if is_result
+                                   else (sender, f"{receiver}/show/{received}", sent))
+            name = f"{label} {queue}"
+            drivers[caller].do("call_value", name=name, queue=queue, how=kind, value=case["text"])
+            calls.append((sender, receiver, is_result, drivers[caller], name))
+        return [(*call, caller.expect("value", name=name)) for *call, caller, name in calls]
+
+    def put_text(self, case, label, drivers):
+        for receiver in drivers:
+            outcome = self.outcome_of(f"{receiver}/show/{case['as']}", label, case["json"].encode(case["encoding"]))
+            yield "file", receiver, False, {"text": json.loads(base64.b64decode(outcome["result"]))} if "result" in outcome else outcome
 
     def stored(self, queue):
         return int(self.ask("/v3/kv/range", key=encoded(f"{queue}/"), range_end=encoded(f"{queue}0"), count_only=True).get("count", 0))

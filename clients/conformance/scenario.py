@@ -30,11 +30,12 @@ LIMIT = 60
 wait_until = functools.partial(wait.wait_until, limit=LIMIT, pause=0.005)
 
 
-def language():
+def language(command=None):
+    command = command or suite.OPTIONS.driver
     for pattern, name in LANGUAGES.items():
-        if re.search(f"{pattern}$", " ".join(shlex.split(suite.OPTIONS.driver))):
+        if re.search(f"{pattern}$", " ".join(shlex.split(command))):
             return name
-    raise ValueError(f"the language of the driver {suite.OPTIONS.driver!r} is unknown; add it to LANGUAGES in scenario.py")
+    raise ValueError(f"the language of the driver {command!r} is unknown; add it to LANGUAGES in scenario.py")
 
 
 def violations(holds, at_once=1):

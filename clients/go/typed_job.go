@@ -2,6 +2,7 @@ package conclave
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"conclave.example/conclave/internal/limits"
@@ -46,7 +47,7 @@ type JobHandle[Result any] struct {
 	query resultQuery
 }
 
-// Enqueue adds a task that calls the job with these arguments. It refuses arguments that JSON cannot carry.
+// Enqueue adds a task that calls the job with these arguments. It refuses arguments that would not arrive as they are.
 func (j TypedJob[Args, Result]) Enqueue(ctx context.Context, producer Producer, args Args, options JobOptions) (JobHandle[Result], error) {
 	value, err := encodeArguments(args)
 	if err != nil {
@@ -126,6 +127,7 @@ func (j TypedJob[Args, Result]) Handle(service *Service, function func(context.C
 		// The work is done, so no trouble with its result may fail the task.
 		if encoded, err := encodeResult(result); err != nil {
 			task.client.cluster.Logger.Error("Conclave: a task is done, but its result cannot be encoded", "key", task.Key, "error", err)
+			task.SetResult(fmt.Appendf(nil, "%s%.1000s", unencodable, err.Error()))
 		} else if encoded != nil {
 			task.SetResult(encoded)
 		}

@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { codecs, ConclaveError, connect, defineJob, DoNotRetry, Lost, NotAcquired, RetryAfter, Service } from "conclave-client";
+import { callValue, handleValues } from "./driver-values.mjs";
 
 const HOUR_MS = 3_600_000;
 
@@ -195,6 +196,20 @@ const commands = {
   async call_add({ name, a, b }) {
     const task = await addOn(name).enqueue(client, { a, b });
     tell("sum", name, await task.result({ waitMs: 60_000 }));
+  },
+
+  work_values({ name }) {
+    const stopping = new AbortController();
+    const ended = handleValues(new Service(client), name).run({ signal: stopping.signal });
+    return untilReturned(name, { ended, drain: async () => stopping.abort() });
+  },
+
+  async call_value({ name, queue, how, value }) {
+    try {
+      tell("value", name, { text: await callValue(client, queue, how, value) });
+    } catch (error) {
+      tell("value", name, { error: String(error) });
+    }
   },
 
   async create_schedule({ name, expression, queue, value = "", replace, ...more }) {

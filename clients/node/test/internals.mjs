@@ -4,6 +4,7 @@ export { shorten } from "../src/checks";
 export { assignmentKey, Assignments } from "../src/core/assignments";
 export { SessionCore } from "../src/core/session-core";
 export { SessionRequestTable, SessionResponseTable } from "../src/generated/messages";
+export { validate } from "../src/queues/codecs";
 export { settingsOf } from "../src/settings/settings";
 export { failureOf, failureOfStream, NoAnswer, Refusal } from "../src/transport/failures";
 export { identityOf } from "../src/transport/identity";

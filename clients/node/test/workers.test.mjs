@@ -79,7 +79,7 @@ test("postponing costs no attempt, and a result that cannot be encoded repeats n
     if (attempts.push(task.attempt) === 1) throw new Postpone(-5);
     return new Map();
   });
-  assert.equal(await (await queue.enqueue()).result(), undefined);
+  await assert.rejects((await queue.enqueue()).result(), { reason: "UNREADABLE", message: /cannot carry the Map/ });
   assert.deepEqual(attempts, [1, 1]);
   assert.match(client.log.join(), /cannot be its result: JSON cannot carry the Map/);
 });

@@ -14,6 +14,8 @@ import sys
 import threading
 import time
 
+import driver_values
+
 import conclave
 
 USES_THREADS = sys.argv[1] == "threads"
@@ -388,6 +390,21 @@ class Commands:
         async with self.service_that_adds(name) as (_, job):
             handle = await result_of(job.enqueue(a, b))
             tell("sum", name, sum=(await result_of(handle.result(60))).sum)
+
+    async def work_values(self, name, _):
+        service = self.new_service()
+        driver_values.add_jobs(service, name)
+        async with entered(service.client), entered(service):
+            await until(lambda: self.is_draining or self.is_closing or not service.is_healthy)
+        tell("returned", name)
+
+    async def call_value(self, name, _, queue, how, value):
+        service = self.new_service()
+        async with entered(service.client):
+            try:
+                tell("value", name, text=driver_values.call(service, queue, driver_values.KINDS[how], value))
+            except (TypeError, ValueError, conclave.Error) as error:
+                tell("value", name, error=str(error))
 
     async def create_schedule(self, name, _, late_max_ms=0, start_within_ms=0, **settings):
         settings["start_within"] = start_within_ms / 1000

@@ -7,7 +7,9 @@ import os
 import re
 import subprocess
 import sys
+import threading
 import uuid
+import zoneinfo
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import Annotated, Any, Literal, NamedTuple, NewType, NotRequired, TypedDict
@@ -59,6 +61,67 @@ class Customer(pydantic.BaseModel):
     password: pydantic.SecretStr | None = None
 
 
+class Patch(pydantic.BaseModel, extra="forbid"):
+    name: str | None = None
+    email: str | None = None
+    is_active: bool = True
+    id: uuid.UUID = pydantic.Field(default_factory=uuid.uuid4)
+    parts: dict[int, list["Patch"]] = {}
+
+
+class UrgentPatch(Patch):
+    pass
+
+
+class Invoice(pydantic.BaseModel):
+    tenant: str = pydantic.Field("public", exclude=True)
+    amount: Decimal = Decimal(0)
+    rate: float = 0
+    anything: Any = None
+    due: datetime.datetime | None = None
+    line: Line | None = None
+
+
+@dataclasses.dataclass
+class Price:
+    cents: int
+
+    def __post_init__(self):
+        self.cents *= 100
+
+
+@dataclasses.dataclass
+class Event:
+    name: str
+    id: uuid.UUID = dataclasses.field(init=False, default_factory=uuid.uuid4)
+    length: int = dataclasses.field(init=False)
+    lock: threading.Condition = dataclasses.field(init=False, compare=False, repr=False, default_factory=threading.Condition)
+
+    def __post_init__(self):
+        self.name = self.name.strip()
+        self.length = len(self.name)
+
+
+def test_a_model_keeps_its_unset_fields_and_others_still_get_their_defaults():
+    patch = Patch(email=None, parts={1: [Patch(name="a"), Patch(is_active=True)]})
+    codec = codec_of(list[Patch | Point])
+    sent = codec.to_bytes([Point(1), patch])
+    arrived = codec.from_bytes(sent)[1]
+    assert (arrived, arrived.model_dump(exclude_unset=True)) == (patch, patch.model_dump(exclude_unset=True))
+    assert json.loads(sent)[1] | {"parts": 0} == {"email": None, "is_active": True, "id": str(patch.id), "parts": 0}
+
+
+def test_nothing_harmless_is_refused():
+    repeated_hour = datetime.datetime(2030, 10, 27, 2, 30, fold=1, tzinfo=zoneinfo.ZoneInfo("Europe/Berlin"))
+    assert codec_of(Invoice).from_bytes(codec_of(Invoice).to_bytes(Invoice(due=repeated_hour))).due.timestamp() == repeated_hour.timestamp()
+    for annotation, value in ((set[datetime.datetime], {repeated_hour}), (dict[datetime.datetime, int], {NOON: 1}), (float, 10**20),
+                              (Decimal, Decimal("NaN")), (Sequence[int], range(3)), (Invoice, Invoice(tenant="public"))):
+        codec_of(annotation).to_bytes(value)
+    event = Event(" a ")
+    sent = codec_of(Event).to_bytes(event)
+    assert (json.loads(sent), codec_of(Event).from_bytes(sent)) == ({"name": "a", "id": str(event.id)}, event)
+
+
 @pytest.mark.parametrize("annotation, value, data", [
     (int, 2**63, 2**63), (float, 0.1, 0.1), (str, "ä", "ä"), (bool, True, True), (None, None, None), (bytes, b"\xff", "/w=="),
     (Any, {"a": [1, 0.5, None]}, {"a": [1, 0.5, None]}), (Color, Color.RED, "red"), (uuid.UUID, ID, str(ID)),
@@ -70,7 +133,7 @@ class Customer(pydantic.BaseModel):
     (Mapping[uuid.UUID, int], {ID: 1}, {str(ID): 1}), (dict, {"1": 1}, {"1": 1}), (list[int] | None, None, None), (int | str, "1", "1"),
     (Point | Line, Line("a"), {"sku": "a", "price": "1", "tags": []}), (Literal["a", Color.RED], Color.RED, "red"),
     (Annotated[NewType("Id", int), "note"], 1, 1),
-    (Customer, Customer(since=NOON.date(), fullName="Ann"), {"since": "2030-01-02", "fullName": "Ann", "password": None}),
+    (Customer, Customer(since=NOON.date(), fullName="Ann"), {"since": "2030-01-02", "fullName": "Ann"}),
 ], ids=str)
 def test_a_value_arrives_as_it_was(annotation, value, data):
     codec = codec_of(annotation)
@@ -82,6 +145,9 @@ def test_a_value_arrives_as_it_was(annotation, value, data):
 @pytest.mark.parametrize("annotation, text, value", [
     (Decimal, "0.12345678901234567890123", Decimal("0.12345678901234567890123")), (float, "1", 1.0), (list[int], "null", []),
     (datetime.datetime, '"2030-01-02T12:00:00.000000001Z"', NOON), (Line, '{"sku": "a", "new": 1}', Line("a")),
+    (Invoice, '{"amount": 1.123456789012345678, "rate": 0.123456789012345678, "new": 1}',
+     Invoice(amount=Decimal("1.123456789012345678"), rate=0.123456789012345678)),
+    (Any, "[0.10000000000000001, 1.123456789012345678]", [0.1, Decimal("1.123456789012345678")]),
 ], ids=str)
 def test_it_reads_what_other_languages_and_releases_write(annotation, text, value):
     assert repr(codec_of(annotation).from_bytes(text.encode())) == repr(value)
@@ -94,6 +160,11 @@ def test_it_reads_what_other_languages_and_releases_write(annotation, text, valu
     (list[Line], [Line("a"), Line("b", 0.5)], "the field '[1].price' must be a Decimal, not float"), (Literal[1], True, "Literal[1]"),
     (str | uuid.UUID, ID, "would arrive as str"), (Address, {"city": "Ulm", "zip": 1}, "'zip' is not declared"),
     (tuple[int, int], (1,), "2 elements"), (Customer, Customer(since=NOON.date(), password="secret"), "'password' would not arrive"),
+    (list[Price], [Price(5)], "'[0].cents' would not arrive"), (Invoice, Invoice(tenant="acme"), "'tenant' would not arrive"),
+    (Patch, Patch(parts={1: [UrgentPatch()]}), "'parts[...][0]' is a UrgentPatch"), (Invoice, Invoice(rate=float("inf")), "'rate'"),
+    (Invoice, Invoice(anything=NOON), "'anything' would not arrive"), (float, 2**53 + 1, "more digits"),
+    (datetime.time, datetime.time(12, tzinfo=zoneinfo.ZoneInfo("Europe/Berlin")), "would not arrive"),
+    (datetime.timedelta, datetime.timedelta(days=999_999, microseconds=1), "would not arrive"),
 ], ids=ascii)
 def test_what_would_not_arrive_as_it_is_is_refused(annotation, value, message):
     with pytest.raises(Mismatch) as raised:
@@ -105,6 +176,10 @@ def test_what_would_not_arrive_as_it_is_is_refused(annotation, value, message):
     (Line, "secret", "it is not JSON"), (Line, '["secret"]', "must be an object"), (Line, "{}", "'sku' is missing"),
     (Line, '{"sku": "a", "price": "secret"}', "'price' is not a Decimal"), (list[Color], '["secret"]', "'[0]' is not a value of Color"),
     (dict[str, Customer], '{"secret": {"since": "secret"}}', "'[...].since' is refused by Customer"), (int, "1.5", "must be an int"),
+    (Line, '{"sku": "a", "Price": "secret"}', "'price' is missing, but there is 'Price'"),
+    (Customer, '{"since": "2030-01-02", "full_name": "secret"}', "'fullName' is missing, but there is 'full_name'"),
+    (Invoice, '{"line": {"sku": "secret", "Price": "2"}}', "'line.price' is missing"), (Invoice, '{"Rate": 1}', "'rate' is missing"),
+    (Invoice, '{"anything": 1.123456789012345678}', "'anything' has more digits"), (Invoice, '{"rate": 9007199254740993}', "more digits"),
 ], ids=str)
 def test_an_error_names_the_field_and_no_value(annotation, text, message):
     with pytest.raises(Mismatch) as raised:

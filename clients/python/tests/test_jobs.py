@@ -75,7 +75,7 @@ def test_a_result_that_cannot_be_kept_repeats_nothing(service, caplog):
         return "x" * size if size else object()
 
     with service:
-        with pytest.raises(ValueError, match="is done, but has no result"):
+        with pytest.raises(ValueError, match="is done, but has no result: what its job has returned must be a str"):
             text.enqueue(0).result(LIMIT)
         with raises(conclave.Rejected, "RESULT_TOO_LARGE"):
             text.enqueue(20_000).result(LIMIT)

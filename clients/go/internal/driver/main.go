@@ -63,7 +63,7 @@ var (
 		conclave.ErrUnknown: "unknown", conclave.ErrLost: "lost"}
 	commands = map[string]func(context.Context, command) error{"lock": lock, "elect": elect, "leader": leader, "join": join,
 		"watch": watch, "serve": serve, "work": work, "enqueue": enqueue, "put": put,
-		"outcome": outcome, "work_add": workAdd, "call_add": callAdd,
+		"outcome": outcome, "work_add": workAdd, "call_add": callAdd, "work_values": workValues, "call_value": callValue,
 		"get_prefix": getPrefix, "delete_prefix": deletePrefix, "watch_keys": watchKeys, "observe": observe,
 		"create_schedule": createSchedule, "describe_schedule": describeSchedule, "delete_schedule": deleteSchedule,
 		"list_schedules": listSchedules, "pause_schedule": pauseSchedule, "resume_schedule": resumeSchedule, "run_schedule": runSchedule}

@@ -11,7 +11,7 @@ import { toBase64 } from "../wire/json";
 import { Run } from "../work/runner";
 import { describeFailure, DoNotRetry, Postpone, RetryAfter } from "../work/verdicts";
 import { type Assignment, giveBack, nameOfThisProcess, type Outcome, type Report, Worker } from "../work/worker";
-import { type Codec, type Schema, validate } from "./codecs";
+import { type Codec, type Schema, UNENCODABLE, validate } from "./codecs";
 import { headersFrom } from "./enqueue";
 import { Task, type TaskHandler } from "./task";
 
@@ -137,7 +137,7 @@ class QueueWorker extends Worker {
         `result ${source}`,
         `a task of ${quoted(source)} is done, but what its handler has returned cannot be its result: ${messageOf(error)}`,
       );
-      return {};
+      return { result: toBase64(UNENCODABLE + messageOf(error).slice(0, 1000)) };
     }
   }
 }

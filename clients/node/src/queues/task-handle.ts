@@ -7,7 +7,7 @@ import { type CallOptions, RESTART_DELAY_MS, type Runtime } from "../runtime";
 import { now } from "../time";
 import { sleep, withAnySignal } from "../waiting";
 import { bytesOf, type Int, numberOf } from "../wire/json";
-import type { Codec } from "./codecs";
+import { type Codec, UNENCODABLE } from "./codecs";
 import { type EnqueueStatus, type Headers, headersFrom } from "./enqueue";
 
 const OUTCOME_PATH = "/v1/queue/outcome";
@@ -161,8 +161,11 @@ export class TaskHandle<Result = unknown> {
     if (task.result_state !== "RESULT_KEPT")
       throw doneBut("RESULTS_NOT_KEPT", "only its name is remembered; the queue needs the setting keepResultMs");
     if (task.values_hidden) throw doneBut("PERMISSION_DENIED", "this user may not read its result");
+    const result = bytesOf(task.result);
+    if (result.toString("utf8", 0, UNENCODABLE.length) === UNENCODABLE)
+      throw doneBut("UNREADABLE", `has no result: ${result.toString("utf8", UNENCODABLE.length)}`);
     try {
-      return this.#origin.codec.decode(bytesOf(task.result)) as Result;
+      return this.#origin.codec.decode(result) as Result;
     } catch (cause) {
       throw doneBut("UNREADABLE", `its result cannot be decoded: ${messageOf(cause)}`);
     }

@@ -1,9 +1,7 @@
-"""Converts a job's arguments and result to and from JSON, by their annotations.
-
-An error names the field and the type that was found there, and never a value, because it ends up in lists and logs.
-"""
+"""Converts a job's arguments and result to and from JSON, by their annotations."""
 import base64
 import collections.abc
+import contextlib
 import dataclasses
 import datetime
 import decimal
@@ -17,17 +15,9 @@ import uuid
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-
-class Mismatch(Exception):
-    """A value does not fit its annotation. The path grows while the exception leaves the values that contain it."""
-
-    def __init__(self, problem: str, path: str = "") -> None:
-        super().__init__(problem)
-        self.problem = problem
-        self.path = path
-
-    def describe(self, whole: str) -> str:
-        return f"the field {self.path.removeprefix('.')!r} {self.problem}" if self.path else f"{whole} {self.problem}"
+from ._job_arrival import check_arrival
+from ._job_json import Mismatch, at, check_spelling, fits_a_float, read, write
+from ._job_models import dump_model, is_model, load_model
 
 
 class Codec(NamedTuple):
@@ -37,20 +27,16 @@ class Codec(NamedTuple):
     decode: Callable[[Any], Any]
 
     def to_bytes(self, value: object) -> bytes:
+        """Also reads the text again, and refuses a value that would then be another."""
         try:
-            return json.dumps(self.encode(value), ensure_ascii=False, separators=(",", ":")).encode()
+            text = write(self.encode(value))
+            check_arrival(value, self.from_bytes(text))
         except RecursionError:
             raise Mismatch("contains itself, or is nested too deeply") from None
-        except UnicodeError:
-            raise Mismatch("has text that is not valid Unicode") from None
+        return text
 
     def from_bytes(self, text: bytes) -> Any:
-        try:
-            # A float would round the numbers that other languages write for their decimals.
-            data = json.loads(text, parse_float=decimal.Decimal)
-        except (ValueError, RecursionError):
-            raise Mismatch("is not JSON") from None
-        return self.decode(data)
+        return self.decode(read(text))
 
 
 def codec_of(annotation: Any) -> Codec:
@@ -68,14 +54,6 @@ def _expect(value: Any, kinds: type | tuple[type, ...], expected: str) -> Any:
         found = "None" if value is None else type(value).__name__
         raise Mismatch(f"must be {expected}, not {found}")
     return value
-
-
-def _at(step: str, convert: Callable[[Any], Any], value: object) -> Any:
-    try:
-        return convert(value)
-    except Mismatch as mismatch:
-        mismatch.path = step + mismatch.path
-        raise
 
 
 def _parsed(parse: Callable[[Any], Any], data: object, expected: str) -> Any:
@@ -97,10 +75,20 @@ def _as_text(kind: type, expected: str, write: Callable[[Any], str], parse: Call
                  lambda data: _parsed(parse, _expect(data, str, f"{expected} as text"), expected))
 
 
+def _text(value: object) -> Any:
+    try:
+        _expect(value, str, "a str").encode()
+    except UnicodeError:
+        raise Mismatch("has text that is not valid Unicode") from None
+    return value
+
+
 def _float(value: object) -> float:
     number: float = _parsed(float, _expect(value, (int, float, decimal.Decimal), "a number"), "a number that a float can hold")
     if not math.isfinite(number):
         raise Mismatch("must be a finite number")
+    if isinstance(value, int) and not fits_a_float(value):
+        raise Mismatch("has more digits than a float can hold")
     return number
 
 
@@ -112,14 +100,17 @@ def _write_date(value: datetime.date) -> str:
 
 def _plain(value: Any, fraction: type = float) -> Any:
     """Without an annotation, only those values pass that arrive as what they were."""
-    if value is None or type(value) in (str, int, bool):
+    if value is None or type(value) in (int, bool):
         return value
+    if type(value) is str:
+        return _text(value) if fraction is float else value
     if isinstance(value, fraction):
-        return _float(value)
+        return value if isinstance(value, decimal.Decimal) and not fits_a_float(value) else _float(value)
     if isinstance(value, list):
-        return [_at(f"[{index}]", lambda each: _plain(each, fraction), each) for index, each in enumerate(value)]
+        return [at(f"[{index}]", lambda each: _plain(each, fraction), each) for index, each in enumerate(value)]
     if isinstance(value, dict) and all(isinstance(key, str) for key in value):
-        return {key: _at("[...]", lambda each: _plain(each, fraction), each) for key, each in value.items()}
+        return {_text(key) if fraction is float else key: at("[...]", lambda each: _plain(each, fraction), each)
+                for key, each in value.items()}
     found = "dict with keys other than str" if isinstance(value, dict) else type(value).__name__
     raise Mismatch(f"needs an annotation, because JSON has no {found}")
 
@@ -131,7 +122,7 @@ _SIMPLE: dict[Any, Codec] = {
     type(None): _as_it_is(type(None), "None"),
     bool: _as_it_is(bool, "a bool"),
     int: _as_it_is(int, "an int"),
-    str: _as_it_is(str, "a str"),
+    str: Codec(_text, lambda data: _expect(data, str, "a str")),
     float: Codec(lambda value: _float(_expect(value, (int, float), "a float")), _float),
     bytes: _as_text(bytes, "bytes", lambda value: base64.b64encode(value).decode(), lambda text: base64.b64decode(text, validate=True)),
     uuid.UUID: _as_text(uuid.UUID, "a UUID", str, uuid.UUID),
@@ -154,12 +145,12 @@ def _collection(accepted: type, made: type, item: Codec) -> Codec:
     def encode(value: Any) -> list[Any]:
         if isinstance(value, str | bytes):
             raise Mismatch(f"must be a {made.__name__}, not {type(value).__name__}")
-        return [_at(f"[{index}]", item.encode, each) for index, each in enumerate(_expect(value, accepted, f"a {made.__name__}"))]
+        return [at(f"[{index}]", item.encode, each) for index, each in enumerate(_expect(value, accepted, f"a {made.__name__}"))]
 
     def decode(data: object) -> object:
         # Go writes null for an empty slice or map.
         listed = [] if data is None else _expect(data, list, "a list")
-        return made(_at(f"[{index}]", item.decode, each) for index, each in enumerate(listed))
+        return made(at(f"[{index}]", item.decode, each) for index, each in enumerate(listed))
 
     return Codec(encode, decode)
 
@@ -168,7 +159,7 @@ def _fixed_tuple(items: list[Codec]) -> Codec:
     def convert(values: Any, functions: list[Callable[[Any], Any]]) -> list[Any]:
         if len(values) != len(items):
             raise Mismatch(f"must have {len(items)} elements, not {len(values)}")
-        return [_at(f"[{index}]", function, values[index]) for index, function in enumerate(functions)]
+        return [at(f"[{index}]", function, values[index]) for index, function in enumerate(functions)]
 
     return Codec(lambda value: convert(_expect(value, tuple, "a tuple"), [item.encode for item in items]),
                  lambda data: tuple(convert(_expect(data, list, "a list"), [item.decode for item in items])))
@@ -189,7 +180,7 @@ def _mapping(key: Codec, item: Codec) -> Codec:
             return key.from_bytes(text.encode())
 
     def convert(values: Any, of_key: Callable[[Any], Any], of_item: Callable[[Any], Any]) -> dict[Any, Any]:
-        return {_at(".keys()", of_key, name): _at("[...]", of_item, each) for name, each in values.items()}
+        return {at(".keys()", of_key, name): at("[...]", of_item, each) for name, each in values.items()}
 
     return Codec(lambda value: convert(_expect(value, Mapping, "a dict"), write_key, item.encode),
                  lambda data: convert({} if data is None else _expect(data, dict, "an object"), read_key, item.decode))
@@ -236,7 +227,7 @@ def _union(name: str, choices: list[Codec]) -> Codec:
 
 
 def _as_read(data: object) -> Any:
-    return json.loads(json.dumps(data), parse_float=decimal.Decimal)
+    return read(write(data))
 
 
 def _optional(other: Codec) -> Codec:
@@ -249,15 +240,22 @@ def _fields(codecs: dict[str, Codec], required: list[str]) -> Codec:
         for name in required:
             if name not in values:
                 raise Mismatch("is missing", f".{name}")
-        return {name: _at(f".{name}", function, values[name]) for name, function in functions.items() if name in values}
+        return {name: at(f".{name}", function, values[name]) for name, function in functions.items() if name in values}
 
     def encode(value: Any) -> dict[str, Any]:
         if unknown := _expect(value, Mapping, "a dict").keys() - codecs.keys():
             raise Mismatch("is not declared", f".{unknown.pop()}")
         return convert(value, encoders)
 
+    def decode(data: Any) -> dict[str, Any]:
+        if unknown := _expect(data, dict, "an object").keys() - codecs.keys():
+            for name in codecs:
+                if name not in data:
+                    check_spelling(name, unknown)
+        return convert(data, decoders)
+
     encoders, decoders = {name: each.encode for name, each in codecs.items()}, {name: each.decode for name, each in codecs.items()}
-    return Codec(encode, lambda data: convert(_expect(data, dict, "an object"), decoders))
+    return Codec(encode, decode)
 
 
 def _exactly(kind: type, value: Any) -> Any:
@@ -267,30 +265,22 @@ def _exactly(kind: type, value: Any) -> Any:
     return value
 
 
-def _model(kind: Any) -> Codec:
-    """The library does not import pydantic, and needs only these methods of its models."""
-    def decode(data: object) -> Any:
-        try:
-            return kind.model_validate_json(json.dumps(data, default=float))
-        except ValueError as error:
-            # pydantic's own text quotes the value.
-            first = typing.cast(Any, error).errors()[0]
-            path = "".join(f"[{step}]" if isinstance(step, int) else f".{step}" for step in first["loc"])
-            raise Mismatch(f"is refused by {kind.__name__} ({first['type']})", path) from None
+def _rebuilt(kind: type, arguments: dict[str, Any]) -> object:
+    try:
+        return kind(**arguments)
+    except Exception as error:
+        raise Mismatch(f"would not arrive, because {kind.__name__} refuses its own fields with {type(error).__name__}") from error
 
+
+def _model(kind: type) -> Codec:
     def encode(value: Any) -> Any:
-        try:
-            data = _exactly(kind, value).model_dump(mode="json", by_alias=True, round_trip=True)
-        except ValueError:
-            raise Mismatch(f"is a {kind.__name__} that pydantic cannot write as JSON") from None
-        # A SecretStr, for one, would arrive as asterisks.
-        sent, arrived = value.model_dump(round_trip=True), decode(data).model_dump(round_trip=True)
-        if arrived != sent:
-            changed = [f".{name}" for name in sent if arrived.get(name) != sent[name]] if isinstance(sent, dict) else []
-            raise Mismatch("would not arrive as it is", changed[0] if changed else "")
+        data = dump_model(_exactly(kind, value))
+        # A float that JSON lacks is found with its field's name.
+        if isinstance(data, dict):
+            return {key: at(f".{key}", _plain, each) for key, each in data.items()}
         return _plain(data)
 
-    return Codec(encode, decode)
+    return Codec(encode, lambda data: load_model(kind, data))
 
 
 class _Builder:
@@ -319,7 +309,11 @@ class _Builder:
             return _SIMPLE[kind]
         if annotation not in self._named:
             self._named[annotation] = None
-            self._named[annotation] = self._build_named(annotation)
+            try:
+                self._named[annotation] = self._build_named(annotation)
+            except (TypeError, NameError):
+                del self._named[annotation]
+                raise
         return self._named[annotation] or Codec(lambda value: self.build(annotation).encode(value),
                                                 lambda data: self.build(annotation).decode(data))
 
@@ -342,7 +336,7 @@ class _Builder:
         if isinstance(kind, type):
             if issubclass(kind, enum.Enum):
                 return _enum(kind)
-            if hasattr(kind, "model_validate_json"):
+            if is_model(kind):
                 return _model(kind)
             if dataclasses.is_dataclass(kind) or (issubclass(kind, tuple) and hasattr(kind, "_fields")):
                 return self._record(kind)
@@ -350,17 +344,37 @@ class _Builder:
 
     def _record(self, kind: type) -> Codec:
         fields, names = self.parameters(kind), list(inspect.signature(kind).parameters)
-        others = [field.name for field in dataclasses.fields(kind) if not field.init] if dataclasses.is_dataclass(kind) else []
+        others = self._fields_without_init(kind)
 
         def encode(value: object) -> Any:
             _exactly(kind, value)
-            arguments = {name: getattr(value, name) for name in names}
-            for name in others:
-                if getattr(kind(**arguments), name, None) != getattr(value, name, None):
-                    raise TypeError(f"{kind.__name__}.{name} would not arrive, because it has init=False")
-            return fields.encode(arguments)
+            data = fields.encode({name: getattr(value, name) for name in names})
+            if others or hasattr(kind, "__post_init__"):
+                rebuilt = _rebuilt(kind, fields.decode(_as_read(data)))
+                # What the constructor computes again need not travel, but a generated id must.
+                for name, codec in others.items():
+                    if hasattr(value, name) and getattr(rebuilt, name, dataclasses.MISSING) != getattr(value, name):
+                        data[name] = at(f".{name}", codec.encode, getattr(value, name))
+            return data
 
-        return Codec(encode, lambda data: kind(**fields.decode(data)))
+        def decode(data: Any) -> object:
+            value = kind(**fields.decode(data))
+            for name, codec in others.items():
+                if name in data:
+                    object.__setattr__(value, name, at(f".{name}", codec.decode, data[name]))
+            return value
+
+        return Codec(encode, decode)
+
+    def _fields_without_init(self, kind: type) -> dict[str, Codec]:
+        codecs = {}
+        for field in dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ():
+            if not field.init:
+                # A lock or a connection stays behind.
+                with contextlib.suppress(TypeError, NameError):
+                    annotation = typing.get_type_hints(kind)[field.name]
+                    codecs[field.name] = self.build(annotation)
+        return codecs
 
     def _fields(self, annotations: dict[str, Any], required: list[str]) -> Codec:
         codecs = {}

@@ -13,8 +13,13 @@ from . import _limits
 from ._enqueue import Enqueued
 from ._errors import Rejected
 from ._handles import AssignedTask, Guard, check_finished
-from ._job_values import Codec, Mismatch, codec_of, codec_of_arguments
+from ._job_arrival import Named
+from ._job_json import Mismatch
+from ._job_values import Codec, codec_of, codec_of_arguments
 from ._log import log
+
+# A worker of any language stores this, followed by the cause, in place of a result that it cannot encode.
+_UNENCODABLE = "conclave: unencodable result: "
 
 _current_task: contextvars.ContextVar[AssignedTask] = contextvars.ContextVar("conclave.task")
 
@@ -95,7 +100,7 @@ class Definition:
         except TypeError as error:
             raise TypeError(f"cannot enqueue the job {self.queue!r}: {error}") from None
         try:
-            return self._arguments.to_bytes(given)
+            return self._arguments.to_bytes(Named(given))
         except Mismatch as mismatch:
             raise TypeError(f"cannot enqueue the job {self.queue!r}: {mismatch.describe('an argument')}") from None
 
@@ -117,12 +122,19 @@ class Definition:
         try:
             task.set_result(self._result.to_bytes(result))
         except Exception as error:
+            problem = error.describe("what its job has returned") if isinstance(error, Mismatch) else type(error).__name__
+            task.set_result((_UNENCODABLE + problem).encode(errors="replace"))
             if self.keeps_results:
                 log.error("Conclave: the task %r is done, but has no result: %s", task.key,
-                          error.describe("what its job has returned") if isinstance(error, Mismatch) else repr(error))
+                          problem if isinstance(error, Mismatch) else repr(error))
 
     def result_from(self, name: str, result: bytes) -> Any:
         key = f"{self.queue}/{name}"
+        if result.startswith(_UNENCODABLE.encode()):
+            if self._result is not codec_of(None):
+                problem = result.decode(errors="replace").removeprefix(_UNENCODABLE)
+                raise ValueError(f"the task {key!r} is done, but has no result: {problem}")
+            result = b""
         if not result and self._result is not codec_of(None):
             raise ValueError(f"the task {key!r} is done, but has no result; if its worker could not encode one, its log says why")
         try:

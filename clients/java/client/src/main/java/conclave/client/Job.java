@@ -4,6 +4,7 @@ import static conclave.client.runtime.Threads.LOG;
 import static java.lang.System.Logger.Level.ERROR;
 
 import conclave.client.runtime.Clock;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Objects;
 
@@ -44,6 +45,9 @@ public final class Job<A, R> {
     /** Does the work. See {@link Function#run}. */
     void run(A arguments, Task task) throws Exception;
   }
+
+  /** A worker of any language stores this, followed by the cause, in place of a result that it cannot encode. */
+  private static final String UNENCODABLE = "conclave: unencodable result: ";
 
   final double runMax;
 
@@ -99,7 +103,7 @@ public final class Job<A, R> {
     try {
       value = codec.encode(arguments);
       // Refuse arguments that no worker could decode, because each of their attempts would fail.
-      codec.decode(value, argumentsType);
+      codec.checkArrival(arguments, codec.decode(value, argumentsType));
     } catch (Exception error) {
       throw new IllegalArgumentException(refusal + error.getMessage(), error);
     }
@@ -121,11 +125,25 @@ public final class Job<A, R> {
       return;
     }
     try {
-      task.setResult(codec.encode(result));
+      task.setResult(encodeResult(result));
     } catch (Exception | StackOverflowError error) {
       // The work is done, so no trouble with its result may make it run again.
       LOG.log(ERROR, "Conclave: the task '" + task.key() + "' is done, but its result cannot be encoded", error);
+      task.setResult(Bytes.of(UNENCODABLE + "%.1000s".formatted(Objects.toString(error.getMessage(), error.toString()))));
     }
+  }
+
+  private Bytes encodeResult(R result) throws Exception {
+    Bytes encoded = codec.encode(result);
+    R arrived;
+    try {
+      arrived = codec.decode(encoded, resultType);
+    } catch (Exception error) {
+      // A class that only encodes may be meant for a caller in another language. One in Java gets this error itself.
+      return encoded;
+    }
+    codec.checkArrival(result, arrived);
+    return encoded;
   }
 
   R decodeResult(String task, Bytes result) {
@@ -135,6 +153,10 @@ public final class Job<A, R> {
     String done = "the task '" + queue + "/" + task + "' is done, but ";
     if (result.size() == 0) {
       throw new IllegalStateException(done + "has no result; if its worker could not encode one, its log says why");
+    }
+    String text = new String(result.toArray(), StandardCharsets.UTF_8);
+    if (text.startsWith(UNENCODABLE)) {
+      throw new IllegalStateException(done + "has no result: " + text.substring(UNENCODABLE.length()));
     }
     try {
       return codec.decode(result, resultType);

@@ -11,4 +11,7 @@ public interface JsonCodec {
 
   /** Reads a value. It must ignore unknown fields and leave missing ones at their defaults, so that two releases can overlap. */
   <T> T decode(Bytes json, Class<T> type) throws Exception;
+
+  /** Throws if a value differs from what {@link #decode} has made of its JSON. The sender calls this. By default it accepts all. */
+  default void checkArrival(Object sent, Object arrived) throws Exception {}
 }

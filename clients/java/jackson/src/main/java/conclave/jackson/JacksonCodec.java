@@ -25,9 +25,9 @@ public final class JacksonCodec implements JsonCodec {
         .disable(DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE, DeserializationFeature.ACCEPT_FLOAT_AS_INT).build());
   }
 
-  /** Uses your mapper, but always ignores unknown fields. The mapper is not changed. */
+  /** Uses a copy of your mapper, which always ignores unknown fields, and refuses what Jackson would change without an error. */
   public JacksonCodec(ObjectMapper mapper) {
-    this.mapper = Objects.requireNonNull(mapper);
+    this.mapper = new ExactMapper(Objects.requireNonNull(mapper));
   }
 
   @Override
@@ -42,17 +42,26 @@ public final class JacksonCodec implements JsonCodec {
   @Override
   public <T> T decode(Bytes json, Class<T> type) {
     try {
-      return mapper.readerFor(type).without(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
-          .with(DeserializationFeature.FAIL_ON_TRAILING_TOKENS).readValue(json.toArray());
+      Spellings spellings = new Spellings();
+      T value = mapper.readerFor(type).withHandler(spellings).readValue(json.toArray());
+      spellings.check(mapper, json);
+      return value;
     } catch (IOException error) {
       throw refusal(error, "is not valid JSON, or is out of range");
     }
   }
 
+  @Override
+  public void checkArrival(Object sent, Object arrived) {
+    new Arrival(mapper).check(sent, arrived);
+  }
+
   /** Jackson's own messages quote values, which must stay out of lists and logs. So its exception is not the cause either. */
   private static IllegalArgumentException refusal(IOException error, String otherwise) {
     String problem = otherwise;
-    if (error instanceof InvalidDefinitionException definition) {
+    if (error instanceof ExactScalar.Inexact inexact) {
+      problem = inexact.getOriginalMessage();
+    } else if (error instanceof InvalidDefinitionException definition) {
       problem = "has a type that Jackson cannot convert: " + definition.getOriginalMessage();
     } else if (error instanceof ValueInstantiationException refused && refused.getCause() != null) {
       problem = "is refused by the constructor of " + refused.getType().getRawClass().getSimpleName() + " with "

@@ -193,6 +193,21 @@ final class Driver {
       }
       case "call_add" -> tell("sum", name, "sum",
           client.enqueue(addOn(name), new Addends(command.number("a"), command.number("b"))).result(Duration.ofMinutes(1)).sum());
+      case "work_values" -> {
+        try (ConclaveService service = new ConclaveService(settings)) {
+          ValueJobs.handle(service, name);
+          service.start();
+          draining.join();
+        }
+        tell("returned", name);
+      }
+      case "call_value" -> {
+        try {
+          tell("value", name, "text", ValueJobs.call(client, command.text("queue"), command.text("how"), command.text("value")));
+        } catch (RuntimeException error) {
+          tell("value", name, "error", error.toString());
+        }
+      }
       case "create_schedule" -> createSchedule(command, name);
       case "describe_schedule" -> describeSchedule(name);
       case "list_schedules" -> listSchedules(name);

@@ -150,7 +150,8 @@ class JobsTest {
     Job<Greeting, Anything> job = Job.of("unencodable", Greeting.class, CODEC).returning(Anything.class, LONG);
     service.job(job, (greeting, task) -> new Anything(new Object())).start();
     JobHandle<Anything> handle = client.enqueue(job, ANN);
-    assertThrows(IllegalStateException.class, () -> handle.result(LONG));
+    String message = assertThrows(IllegalStateException.class, () -> handle.result(LONG)).getMessage();
+    assertTrue(message.contains("the field 'value'"), message);
     assertEquals(Queues.TaskState.DONE, client.queues().describeTask("unencodable", handle.name()).state());
   }
 

@@ -1,0 +1,92 @@
+// JSON that changes no value without an error. An error names the field and never a value, because it ends up in lists and logs.
+import { isUtf8 } from "node:buffer";
+
+/** @internal */
+export function stepTo(holder: object, key: string): string {
+  return Array.isArray(holder) ? `[${key}]` : `.${key}`;
+}
+
+/** @internal */
+export function fieldAt(path: string): string {
+  return path ? `the field ${JSON.stringify(path.replace(/^\./, ""))}` : "the value";
+}
+
+/** `JSON.stringify` would silently turn these into null or a plain object. */
+function kindThatWouldBeLost(holder: Record<string, unknown>, key: string, value: unknown): string | undefined {
+  if (Buffer.isBuffer(holder[key])) return "Buffer";
+  if (value === null) return holder[key] instanceof Date ? "invalid Date" : undefined;
+  if (value === undefined) return Array.isArray(holder) ? "undefined" : undefined;
+  if (typeof value === "number") return Number.isFinite(value) ? undefined : String(value);
+  if (typeof value === "object") return /^\[object (?!Object|Array\])(\w+)/.exec(Object.prototype.toString.call(value))?.[1];
+  return typeof value === "string" || typeof value === "boolean" ? undefined : typeof value;
+}
+
+/** @internal */
+export function writeJson(whole: unknown): string {
+  const paths = new Map<unknown, string>();
+  return JSON.stringify(whole, function (this: Record<string, unknown>, key: string, value: unknown) {
+    const path = paths.has(this) ? `${paths.get(this)}${stepTo(this, key)}` : "";
+    const kind = kindThatWouldBeLost(this, key, value);
+    if (kind !== undefined) throw new TypeError(`JSON cannot carry the ${kind}${path && ` in ${fieldAt(path)}`}`);
+    if (typeof value === "object") paths.set(value, path);
+    return value;
+  });
+}
+
+/** Windows begins a file with a byte order mark, and PowerShell writes UTF-16. */
+function textOf(bytes: Buffer): string {
+  if (bytes[0] === 0xff && bytes[1] === 0xfe) return bytes.toString("utf16le", 2);
+  if (bytes[0] === 0xfe && bytes[1] === 0xff) return Buffer.from(bytes).swap16().toString("utf16le", 2);
+  if (!isUtf8(bytes)) throw new SyntaxError("not UTF-8");
+  return bytes.toString().replace(/^\ufeff/, "");
+}
+
+function digitsOf(number: string): string {
+  return /[1-9](?:\d*[1-9])?/.exec(number.replace(/[eE].*|\./g, ""))?.[0] ?? "";
+}
+
+/** Whether the nearest number prints as this one. A fraction may also have more digits than the shortest form, as C writes them. */
+function fitsANumber(text: string): boolean {
+  const [nearest, digits] = [Number(text), digitsOf(text)];
+  if (!Number.isFinite(nearest)) return false;
+  if (digitsOf(String(nearest)) === digits) return true;
+  return /[.eE]/.test(text) && digits.length <= 100 && digitsOf(nearest.toPrecision(digits.length)) === digits;
+}
+
+/**
+ * `exact` is `value` with null for each number that was rounded. Reading such a number throws. A worker that does not know the field
+ * never reads it, so a rolling deploy can add one.
+ */
+function guardRoundedNumbers(value: unknown, exact: unknown, path: string): void {
+  if (typeof value !== "object" || value === null) return;
+  for (const [key, each] of Object.entries(value)) {
+    const [other, field] = [(exact as Record<string, unknown>)[key], path + stepTo(value, key)];
+    if (typeof each === "number" && other === null) Object.defineProperty(value, key, { get: () => refuseRounding(field) });
+    else guardRoundedNumbers(each, other, field);
+  }
+}
+
+function refuseRounding(path: string): never {
+  throw new RangeError(`${fieldAt(path)} has more digits than a JavaScript number can hold; send it as a string`);
+}
+
+/** @internal */
+export function readJson(bytes: Buffer): unknown {
+  let text: string, value: unknown;
+  try {
+    text = textOf(bytes);
+    value = JSON.parse(text);
+  } catch {
+    // The parser's own message would quote the value.
+    throw new SyntaxError("the value is not JSON; for other formats, give the queue a codec such as codecs.text");
+  }
+  if (!/[\d.]{16}|\d[eE][+-]?\d{3}/.test(text)) return value;
+  // Node.js 20 does not tell a reviver how a number was written.
+  const exact = text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, token =>
+    token.startsWith('"') || fitsANumber(token) ? token : "null",
+  );
+  if (exact === text) return value;
+  if (typeof value === "number") refuseRounding("");
+  guardRoundedNumbers(value, JSON.parse(exact), "");
+  return value;
+}
