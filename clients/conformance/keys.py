@@ -207,3 +207,22 @@ class Watches(IsolatedScenario):
             self.check(follower, [(0, ""), (candidate.expect("granted")["token"], "new")])
         link.heal()
         candidate.unlock()
+
+    def test_a_server_cannot_store(self):
+        self.cluster = make_cluster(3)
+        healthy, _, sick = self.cluster.servers
+        self.enterContext(self.cluster)
+        self.conclave("leader", "transfer", healthy.name, "--endpoints", self.cluster.endpoints)
+        other_way = self.enterContext(Proxy([healthy]))
+        other_way.refuse()
+        follower = self.follower(endpoints=f"{sick.endpoint},{other_way.endpoint}", timeout=600)
+        self.write()
+        other_way.heal()
+        (sick.data / "wal").rename(sick.data / "lost")
+        wait_until("it has fallen behind", lambda: self.put("filler") or "event=stalled" in sick.log.read_text(), pause=0)
+        self.write()
+        # Half of the clients begin at the sick server.
+        candidate = self.driver(endpoints=f"{sick.endpoint},{healthy.endpoint}")
+        candidate.do("elect", value="new")
+        self.check(follower, [(0, ""), (candidate.expect("granted")["token"], "new")])
+        candidate.unlock()

@@ -9,7 +9,7 @@ import subprocess
 import time
 
 from harness import HOST, cluster, suite
-from harness.calls import fetch
+from harness.calls import call, fetch, stream
 from harness.codes import LOCAL_IO, STALE, UNAVAILABLE
 from harness.operator_tools import Operator
 from harness.wait import wait_until
@@ -32,6 +32,14 @@ class Members(Operator):
         self.assertIn("quorum: 3 of 3 members up; tolerates 1 more failure\n", self.conclave("status"))
         answer, text = fetch(self.servers[0].endpoint, "/v1/cluster/status", {})
         self.assertEqual((answer, json.loads(text)["seen_by"]), (200, leader))
+
+    def test_each_servers_share_of_the_sessions(self):
+        self.cluster.start()
+        for session, server in enumerate([self.servers[0], *[self.servers[2]] * 3], start=1):
+            identity = {"session": session, "secret": "c2VjcmV0LXNlY3JldC0xNg=="}
+            call(server, "/v1/session/open", ttl_ms=60_000, **identity)
+            self.enterContext(stream(server, "/v1/session/events", identity | {"incarnation": 1}))
+        wait_until("they are shown", lambda: "sessions: n1 1 (25%), n2 0 (0%), n3 3 (75%)\n" in self.conclave("status"), pause=0.2)
 
     def test_one_and_two_are_down(self):
         self.cluster.start()
