@@ -57,4 +57,5 @@ install(FILES ${CMAKE_BINARY_DIR}/package/conclave-client.pc DESTINATION ${CMAKE
 
 conclave_test(client_test
   SOURCES administration_test.cc client_test.cc transport/address_learner_test.cc transport/cluster_choice_test.cc
+    transport/server_list_test.cc
   DEPENDS conclave_client conclave_proto)

@@ -7,6 +7,7 @@ export { SessionRequestTable, SessionResponseTable } from "../src/generated/mess
 export { validate } from "../src/queues/codecs";
 export { settingsOf } from "../src/settings/settings";
 export { failureOf, failureOfStream, NoAnswer, Refusal } from "../src/transport/failures";
+export { Failover, Outage } from "../src/transport/failover";
 export { identityOf } from "../src/transport/identity";
 export { addressesIn } from "../src/transport/members";
 export { frameOf, Frames, Lines } from "../src/wire/framing";

@@ -10,6 +10,7 @@ import pytest
 
 from conclave import _inquiry
 from conclave._cluster import Cluster
+from conclave._connections import ConnectionPool
 from conclave._options import ClusterName, Endpoint, read_options
 
 LEADING = {"cluster_id": "1", "generation": "2", "has_leader": True}
@@ -21,7 +22,7 @@ HEALTHY, SILENT, REFUSING = (0, LEADING), (math.inf, {}), (0, {})
 @pytest.fixture
 def wait_for_a(monkeypatch):
     """Returns a function that waits three seconds for the server a. It returns who has been found, and who was asked."""
-    async def wait(learned="", round_trip=0, seconds=3, **servers):
+    async def wait(learned="", round_trip=0, seconds=3, worked_at=0, **servers):
         moment, asked = 0.0, collections.Counter()
 
         async def identify(pool, _):
@@ -33,7 +34,7 @@ def wait_for_a(monkeypatch):
             return answer
 
         monkeypatch.setattr(_inquiry, "now", lambda: moment)
-        monkeypatch.setattr(_inquiry.ConnectionPool, "identify", identify)
+        monkeypatch.setattr(ConnectionPool, "identify", identify)
         cluster = Cluster(read_options(",".join(host for host in servers if host not in learned), {}))
         cluster._choice._is_made, cluster._choice._chosen = True, ClusterName(1, 2)
         cluster._members._cluster, cluster._members._listed = ClusterName(1, 2), [Endpoint(host, 2379) for host in learned]
@@ -45,7 +46,7 @@ def wait_for_a(monkeypatch):
                 assert not cluster._inquiry.is_replaced_leader(own, 0)
                 for _ in range(3):
                     await asyncio.sleep(0)
-            successor = cluster._inquiry.successor_of(own)
+            successor = cluster._inquiry.successor_of(own, worked_at)
             return successor and successor.host, asked
         finally:
             cluster.close()
@@ -67,6 +68,10 @@ def test_nobody_is_asked_before_twice_the_last_round_trip(wait_for_a, round_trip
 
 def test_the_clients_of_a_dead_server_spread_over_the_others(wait_for_a):
     assert {wait_for_a(a=SILENT, b=HEALTHY, c=HEALTHY, d=HEALTHY)[0] for _ in range(60)} == set("bcd")
+
+
+def test_an_answer_from_before_the_last_success_does_not_count(wait_for_a):
+    assert wait_for_a(a=SILENT, b=HEALTHY, worked_at=3)[0] is None
 
 
 def test_a_learned_address_counts_only_while_all_given_ones_are_silent(wait_for_a):

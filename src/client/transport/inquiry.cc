@@ -50,6 +50,7 @@ std::optional<size_t> Inquiry::best_other_than(size_t endpoint) const {
   const Instant learned_count_from = silent_since == kNever ? kNever : silent_since + limits::kGivenHeadStart;
   std::optional<size_t> best;
   std::optional<Instant> latest;
+  if (const auto worked = worked_at_.find(endpoint); worked != worked_at_.end()) latest = worked->second;
   for (const auto& [other, report] : reports_) {
     const bool counts = other < servers_.given().size() ||
                         (report.had_leader_at >= learned_count_from && std::ranges::count(learned, other) != 0);

@@ -33,13 +33,14 @@ class Inquiry {
 
   // Notes how long a server took for an answer that needed no waiting.
   void on_round_trip(Duration round_trip);
+  void on_success(size_t endpoint) { worked_at_[endpoint] = loop_.now(); }
   // Returns how long a server may owe an answer before the others are asked.
   [[nodiscard]] Duration patience() const { return patience_; }
   // Returns whether another server has reported that this one, which has owed an answer `since`, was replaced. It asks
   // one if it is time for that, so it is called again and again while the wait lasts.
   [[nodiscard]] bool is_replaced_leader(size_t endpoint, Instant since);
   // Returns the endpoint that has had a leader last, if any. The failed one is not offered again before it has answered
-  // anew.
+  // anew. An answer from before its last success is of no use, and would shun a server that has restarted since.
   [[nodiscard]] std::optional<size_t> successor_of(size_t failed);
   void shut_down();
 
@@ -65,6 +66,7 @@ class Inquiry {
   const ServerList& servers_;
   ClusterChoice& choice_;
   std::map<size_t, Report> reports_;
+  std::map<size_t, Instant> worked_at_;
   std::vector<size_t> unasked_;  // in this round, the next one last
   Instant asked_at_{};
   Duration patience_ = limits::kSuspectAfter;

@@ -1,6 +1,8 @@
 #include "client/transport/server_list.h"
 
 #include <algorithm>
+#include <numeric>
+#include <random>
 #include <utility>
 
 #include "client/transport/checked_channel.h"
@@ -25,7 +27,12 @@ struct ServerList::Learned {
 };
 
 ServerList::ServerList(net::Loop& loop, std::vector<net::Endpoint> given)
-    : loop_(loop), given_(std::move(given)), has_failed_(given_.size()) {
+    : loop_(loop),
+      given_(std::move(given)),
+      has_failed_(given_.size()),
+      order_(given_.size()),
+      was_left_(given_.size()) {
+  std::iota(order_.begin(), order_.end(), 0);
   for (const net::Endpoint& endpoint : given_) given_channels_.push_back(endpoint.make_channel(loop_));
 }
 
@@ -126,6 +133,8 @@ void ServerList::on_success(size_t index) {
   has_worked_ = true;
   if (is_given(index)) {
     first_given_ = index;
+    was_left_[index] = false;
+    has_served_in_this_order_ = true;
     return begin_with_given();
   }
   Learned& slot = *learned_[index - given_.size()];
@@ -167,8 +176,19 @@ size_t ServerList::start_at(size_t index) const {
   return best;
 }
 
-size_t ServerList::after(size_t index) const {
-  return start_at(is_given(index) ? (index + 1) % given_.size() : first_given_);
+size_t ServerList::after(size_t index) {
+  if (!is_given(index)) return start_at(first_given_);
+  was_left_[index] = true;
+  if (std::exchange(has_served_in_this_order_, false)) shuffle_others_than(index);
+  const auto next = std::ranges::find(order_, index) + 1;
+  return start_at(next == order_.end() ? order_.front() : *next);
+}
+
+// In one fixed order, all clients of a server would go to the same one, and a rolling restart would gather them all.
+void ServerList::shuffle_others_than(size_t index) {
+  std::iter_swap(order_.begin(), std::ranges::find(order_, index));
+  std::shuffle(order_.begin() + 1, order_.end(), std::minstd_rand(std::random_device()()));
+  std::stable_partition(order_.begin() + 1, order_.end(), [this](size_t each) { return !was_left_[each]; });
 }
 
 void ServerList::offer(size_t index) {

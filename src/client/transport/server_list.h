@@ -5,6 +5,9 @@
 // all at once and in the background. Those that answer are then offered, so a dead one delays nobody. When they fail
 // too, the given endpoints have their turn again.
 //
+// Until a server has served the client, it goes through the given endpoints in their order, which a command's user may
+// rely on. After that, each outage has a random order.
+//
 // An index stays valid for the life of the list. Other threads may call only given(), at() and has_worked().
 #pragma once
 
@@ -59,7 +62,8 @@ class ServerList {
   void on_failure(size_t index);
   // Returns `index`, unless another address is to be tried in its place.
   [[nodiscard]] size_t start_at(size_t index) const;
-  [[nodiscard]] size_t after(size_t index) const;
+  // Returns where to go from a server that has failed.
+  [[nodiscard]] size_t after(size_t index);
   // Offers a learned address although the given ones have not failed yet, because they all are known to be silent.
   void offer(size_t index);
   // Returns the number of addresses that are on offer now.
@@ -72,6 +76,7 @@ class ServerList {
   [[nodiscard]] Learned& slot_for(const net::Endpoint& address);
   void ask_learned();
   void begin_with_given();
+  void shuffle_others_than(size_t index);
 
   net::Loop& loop_;
   const std::vector<net::Endpoint> given_;
@@ -79,6 +84,9 @@ class ServerList {
   std::map<size_t, std::unique_ptr<net::Channel>> upload_channels_;
   std::vector<bool> has_failed_;  // by given endpoint, in this outage
   size_t first_given_ = 0;        // the one that served last
+  std::vector<size_t> order_;     // of the given endpoints, as a ring
+  std::vector<bool> was_left_;    // by given endpoint, until it serves again
+  bool has_served_in_this_order_ = false;
   std::atomic<bool> has_worked_ = false;
   std::string header_;
   std::string metadata_name_;

@@ -128,6 +128,7 @@ void UnaryCaller::follow_cluster() {
 
 void UnaryCaller::on_success(size_t endpoint) {
   servers_.on_success(endpoint);
+  inquiry_.on_success(endpoint);
   if (learner_) learner_->on_success(endpoint);
 }
 

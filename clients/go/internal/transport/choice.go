@@ -238,12 +238,17 @@ func (c *Cluster) askAll(ctx context.Context) map[string]identity {
 }
 
 func (c *Cluster) identify(ctx context.Context, endpoint string) (identity, error) {
-	connection, err := (&Server{Endpoint: endpoint, cluster: c}).take(ctx)
+	server := &Server{Endpoint: endpoint, cluster: c}
+	connection, err := server.take(ctx)
 	if err != nil {
 		return identity{}, err
 	}
-	defer connection.close()
-	answer, _, err := connection.identify(ctx)
+	answer, isUsable, err := connection.identify(ctx)
+	if isUsable && answer.HasLeader && c.mayUse(answer.cluster()) {
+		c.spares.keep(server, connection)
+	} else {
+		connection.close()
+	}
 	return answer, err
 }
 

@@ -43,6 +43,7 @@ type Cluster struct {
 	fallback  fallback
 	watchHubs watchHubs
 	outage    outage
+	spares    spares
 
 	identities  identities
 	hasWorked   atomic.Bool
@@ -90,6 +91,7 @@ func (c *Cluster) Close() {
 	c.cancel()
 	c.mu.Unlock()
 	c.goroutines.Wait()
+	c.spares.close()
 }
 
 // A flight is work that concurrent calls share, and that continues even if they give up.

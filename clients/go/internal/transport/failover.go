@@ -23,6 +23,19 @@ type outage struct {
 	isReported atomic.Bool
 }
 
+// shuffled returns the endpoints in a random order, with those that are known to fail last.
+func (o *outage) shuffled(endpoints []string) []string {
+	var working, failed []string
+	for _, at := range rand.Perm(len(endpoints)) {
+		if _, hasFailed := o.failed.Load(endpoints[at]); hasFailed {
+			failed = append(failed, endpoints[at])
+		} else {
+			working = append(working, endpoints[at])
+		}
+	}
+	return append(working, failed...)
+}
+
 // A Failover moves to a server that the inquiry has found with a leader, or without such news goes through the endpoints
 // until one works. It warns once per outage.
 type Failover struct {
@@ -30,9 +43,10 @@ type Failover struct {
 	isQuiet bool
 
 	mu       sync.Mutex
-	index    int // of the given endpoint that was used last
+	order    []string // the given endpoints, beginning with the one that was used last
 	server   *Server
 	failures int
+	workedAt time.Time
 	causes   map[string]error // by endpoint
 	isClosed bool
 	// The search among the learned addresses in this outage, and the servers that it has found and that are yet to be tried.
@@ -45,20 +59,22 @@ func (c *Cluster) NewFailover() *Failover {
 	if last := c.members.lastHeard.Load(); last != nil && last.isLearned() {
 		return c.NewFailoverAt(last)
 	}
-	choices := slices.DeleteFunc(slices.Clone(c.Endpoints), func(endpoint string) bool {
-		_, hasFailed := c.outage.failed.Load(endpoint)
-		return hasFailed
-	})
-	if len(choices) == 0 {
-		choices = c.Endpoints
-	}
-	return c.NewFailoverAt(&Server{Endpoint: choices[rand.IntN(len(choices))]})
+	return c.NewFailoverAt(&Server{Endpoint: c.outage.shuffled(c.Endpoints)[0]})
 }
 
 // NewFailoverAt begins at the endpoint of the server, but shares no connections with it.
 func (c *Cluster) NewFailoverAt(server *Server) *Failover {
-	return &Failover{cluster: c, index: slices.Index(c.Endpoints, server.Endpoint), causes: map[string]error{},
+	f := &Failover{cluster: c, order: c.outage.shuffled(c.Endpoints), causes: map[string]error{},
 		server: &Server{Endpoint: server.Endpoint, cluster: c, learnedFrom: server.learnedFrom}}
+	f.turnTo(slices.Index(f.order, server.Endpoint))
+	return f
+}
+
+// turnTo makes the order begin at this index, unless it is negative.
+func (f *Failover) turnTo(index int) {
+	if index > 0 {
+		f.order = slices.Concat(f.order[index:], f.order[:index])
+	}
 }
 
 // Server returns the server to use now.
@@ -92,16 +108,16 @@ func (f *Failover) moveTo(server *Server) {
 }
 
 func (f *Failover) moveToNextGiven() {
-	f.index = (f.index + 1) % len(f.cluster.Endpoints)
-	f.moveTo(&Server{Endpoint: f.cluster.Endpoints[f.index], cluster: f.cluster, search: f.search})
+	f.turnTo(1)
+	f.moveTo(&Server{Endpoint: f.order[0], cluster: f.cluster, search: f.search})
 }
 
 // moveOn goes to a learned address only if the inquiry, or a search of this outage, has found that no given one works.
 func (f *Failover) moveOn() {
-	if found := f.cluster.inquiry.successorOf(f.server.Endpoint); found != "" {
+	if found := f.cluster.inquiry.successorOf(f.server.Endpoint, f.workedAt); found != "" {
 		next := &Server{Endpoint: found, cluster: f.cluster}
-		if index := slices.Index(f.cluster.Endpoints, found); index >= 0 {
-			f.index = index
+		if index := slices.Index(f.order, found); index >= 0 {
+			f.turnTo(index)
 		} else {
 			next.learnedFrom, _ = f.cluster.learned()
 		}
@@ -128,7 +144,7 @@ func (f *Failover) moveOn() {
 func (f *Failover) OnSuccess() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.failures, f.search, f.fallbacks = 0, nil, nil
+	f.failures, f.workedAt, f.search, f.fallbacks = 0, time.Now(), nil, nil
 	clear(f.causes)
 	if !f.isQuiet {
 		f.cluster.outage.failed.Delete(f.server.Endpoint)
@@ -146,6 +162,10 @@ func (f *Failover) OnFailure(server *Server, err error) time.Duration {
 		f.causes[server.Endpoint] = err
 		if !server.isLearned() {
 			f.cluster.outage.failed.Store(server.Endpoint, true)
+		}
+		// In one fixed order, all clients of a server would go to the same one, and a rolling restart would gather them all.
+		if f.failures == 0 {
+			copy(f.order[1:], f.cluster.outage.shuffled(f.order[1:]))
 		}
 		f.moveOn()
 		if f.failures++; f.failures == servers+2 && !f.isQuiet && !f.server.isLearned() && !f.cluster.outage.isReported.Swap(true) {

@@ -76,7 +76,8 @@ func (i *inquiry) isReplacedLeader(endpoint string, since time.Time) bool {
 
 // successorOf returns the endpoint that has had a leader last, or an empty string. The failed one is not offered again
 // before it has answered anew.
-func (i *inquiry) successorOf(failed string) string {
+// An answer from before the last success is of no use, and would shun a server that has restarted since.
+func (i *inquiry) successorOf(failed string, workedAt time.Time) string {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.forgetOldReports()
@@ -84,7 +85,10 @@ func (i *inquiry) successorOf(failed string) string {
 		r.hadLeaderAt = time.Time{}
 		i.reports[failed] = r
 	}
-	return i.bestOtherThan(failed)
+	if best := i.bestOtherThan(failed); i.reports[best].hadLeaderAt.After(workedAt) {
+		return best
+	}
+	return ""
 }
 
 // ---- These need the mutex ----

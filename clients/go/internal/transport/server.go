@@ -55,6 +55,7 @@ func (s *Server) take(ctx context.Context) (*connection, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, notSent(err)
 	}
+	s.cluster.spares.giveTo(s)
 	for c := s.takeIdle(); c != nil; c = s.takeIdle() {
 		if c.isReusable() {
 			return c, nil

@@ -47,7 +47,10 @@ export class Cluster {
   readonly outage = new Outage();
   readonly members = new Members(this);
   readonly inquiry = new Inquiry(this);
-  readonly connections = new Connections((server, lifetime) => this.#connect(server, lifetime));
+  readonly connections = new Connections(
+    (server, lifetime) => this.#connect(server, lifetime),
+    () => this.settings.attemptMs,
+  );
   readonly choice: Choice;
   readonly login: Login;
   readonly #dialer: Dialer;
@@ -122,13 +125,16 @@ export class Cluster {
     return new NotSent(error.message);
   }
 
-  /** Asks on a new connection, which needs no login and no quorum. */
+  /** Asks on a connection that no call uses. It needs no login and no quorum. */
   async identify(endpoint: string, timeoutMs: number, signal?: AbortSignal): Promise<Identity> {
-    const lease = this.connections.lease({ endpoint }, "alone");
+    const lease = this.connections.lease({ endpoint }, "questions");
+    let isLed = false;
     try {
-      return await this.#identifyOn(lease.connection, endpoint, timeoutMs, signal);
+      const answer = await this.#identifyOn(lease.connection, endpoint, timeoutMs, signal);
+      isLed = answer.hasLeader && this.choice.mayUse(answer.cluster);
+      return answer;
     } finally {
-      lease.end(false);
+      lease.end(isLed);
     }
   }
 

@@ -10,8 +10,11 @@ import { NoAnswer, NotSent, SILENCE } from "./failures";
 /** A server limits the streams of a connection, and those beyond its limit would wait unseen. */
 const USERS_MAX = 2000;
 
-/** Each lane has its own connection to a server, so that a large request or a slow watch holds up no small call. */
-export type Lane = "calls" | "large calls" | "large operations" | "waits" | "alone";
+/**
+ * Each lane has its own connection to a server, so that a large request or a slow watch holds up no small call. A client is about to use
+ * one of the servers that have answered its "questions", so that connection soon goes to another lane, or is closed.
+ */
+export type Lane = "calls" | "large calls" | "large operations" | "waits" | "questions" | "alone";
 
 /** An endpoint, as one failover uses it from one move to the next. */
 export interface Server {
@@ -37,11 +40,14 @@ interface Entry {
 export class Connections {
   readonly #entries = new Map<string, Entry>();
 
-  constructor(private readonly open: (server: Server, lifetime: AbortSignal) => Promise<Connection>) {}
+  constructor(
+    private readonly open: (server: Server, lifetime: AbortSignal) => Promise<Connection>,
+    private readonly spareMs: () => number,
+  ) {}
 
   lease(server: Server, lane: Lane): Lease {
     const key = keyOf(server, lane);
-    const entry = this.#usable(key) ?? this.#add(server);
+    const entry = this.#usable(key) ?? this.#takeSpare(server) ?? this.#add(server);
     if (lane !== "alone") this.#entries.set(key, entry);
     entry.users++;
     entry.cancelIdleTimer();
@@ -49,7 +55,7 @@ export class Connections {
       if (!isUsable && this.#entries.get(key) === entry) this.#entries.delete(key);
       if (--entry.users > 0) return;
       if (this.#entries.get(key) !== entry) entry.lifetime.abort();
-      else entry.cancelIdleTimer = after(limits.IDLE_MAX_MS, () => this.retire(server, lane));
+      else entry.cancelIdleTimer = after(lane === "questions" ? this.spareMs() : limits.IDLE_MAX_MS, () => this.retire(server, lane));
     };
     return { connection: entry.opening, end };
   }
@@ -71,6 +77,14 @@ export class Connections {
     const isBroken = entry?.connection ? entry.connection.closed || entry.connection.destroyed : entry?.lifetime.signal.aborted;
     if (entry && (isBroken || entry.users >= USERS_MAX)) this.#retire(key);
     return this.#entries.get(key);
+  }
+
+  #takeSpare(server: Server): Entry | undefined {
+    const key = keyOf(server, "questions");
+    const entry = this.#usable(key);
+    if (entry?.users !== 0) return undefined;
+    this.#entries.delete(key);
+    return entry;
   }
 
   #add(server: Server): Entry {

@@ -1,6 +1,7 @@
 import { RETRY_DELAY_MS } from "../core/operation";
 import { messageOf, NotApplied } from "../errors";
 import * as reasons from "../generated/reasons";
+import { now } from "../time";
 import type { Cluster } from "./cluster";
 import type { Server } from "./connections";
 import { shuffled } from "./dialer";
@@ -12,6 +13,11 @@ export class Outage {
   /** The given endpoints that have not worked since they failed. */
   readonly failed = new Set<string>();
   isReported = false;
+
+  /** Returns a random order, with those that are known to fail last. */
+  shuffled(endpoints: readonly string[]): string[] {
+    return shuffled([...endpoints]).sort((one, other) => Number(this.failed.has(one)) - Number(this.failed.has(other)));
+  }
 }
 
 /**
@@ -21,9 +27,10 @@ export class Failover {
   /** The server to use now. */
   server: Server;
   readonly #isQuiet: boolean;
-  /** That of the given endpoint that was used last. */
-  #index: number;
+  /** The given endpoints, beginning with the one that was used last. */
+  #order: string[];
   #failures = 0;
+  #workedAt = -Infinity;
   /** By endpoint. */
   readonly #causes = new Map<string, unknown>();
   /** The search among the learned addresses in this outage, and the servers that it has found and that are yet to be tried. */
@@ -37,10 +44,9 @@ export class Failover {
   ) {
     const { endpoints } = cluster.settings;
     const { lastHeard } = cluster.members;
-    const choices = shuffled(endpoints);
-    const endpoint = choices.find(each => !cluster.outage.failed.has(each)) ?? choices[0]!;
-    this.server = { ...(first ?? (lastHeard?.learnedFrom ? lastHeard : { endpoint })) };
-    this.#index = endpoints.indexOf(this.server.endpoint);
+    this.#order = cluster.outage.shuffled(endpoints);
+    this.server = { ...(first ?? (lastHeard?.learnedFrom ? lastHeard : { endpoint: this.#order[0]! })) };
+    this.#turnTo(Math.max(this.#order.indexOf(this.server.endpoint), 0));
     this.#isQuiet = isQuiet;
   }
 
@@ -60,6 +66,7 @@ export class Failover {
 
   onSuccess(): void {
     this.#failures = 0;
+    this.#workedAt = now();
     this.#search = undefined;
     this.#fallbacks = [];
     this.#causes.clear();
@@ -75,6 +82,8 @@ export class Failover {
     if (server === this.server) {
       this.#causes.set(server.endpoint, cause);
       if (!server.learnedFrom) outage.failed.add(server.endpoint);
+      // In one fixed order, all clients of a server would go to the same one, and a rolling restart would gather them all.
+      if (this.#failures === 0) this.#order.push(...outage.shuffled(this.#order.splice(1)));
       this.server = this.#next();
       if (++this.#failures === settings.endpoints.length + 2 && !this.#isQuiet && !this.server.learnedFrom && !outage.isReported) {
         outage.isReported = true;
@@ -92,7 +101,7 @@ export class Failover {
       members,
       settings: { endpoints },
     } = this.cluster;
-    const found = inquiry.successorOf(this.server.endpoint);
+    const found = inquiry.successorOf(this.server.endpoint, this.#workedAt);
     if (found && !endpoints.includes(found)) return { endpoint: found, learnedFrom: members.learnedFrom };
     if (!found) {
       if (this.#search?.endedAt !== undefined) {
@@ -103,7 +112,11 @@ export class Failover {
       if (fallback) return { ...fallback };
       this.#search ??= members.startSearch();
     }
-    this.#index = found ? endpoints.indexOf(found) : (this.#index + 1) % endpoints.length;
-    return { endpoint: endpoints[this.#index]! };
+    this.#turnTo(found ? this.#order.indexOf(found) : 1);
+    return { endpoint: this.#order[0]! };
+  }
+
+  #turnTo(index: number): void {
+    this.#order.push(...this.#order.splice(0, index));
   }
 }

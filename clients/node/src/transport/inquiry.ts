@@ -49,12 +49,15 @@ export class Inquiry {
     };
   }
 
-  /** Returns the endpoint that has had a leader last. The failed one is not offered again before it has answered anew. */
-  successorOf(failed: string): string | undefined {
+  /**
+   * Returns the endpoint that has had a leader last. The failed one is not offered again before it has answered anew.
+   * An answer from before the last success is of no use, and would shun a server that has restarted since.
+   */
+  successorOf(failed: string, workedAt: number): string | undefined {
     this.#forgetOldReports();
     delete this.#reports.get(failed)?.hadLeaderAt;
     const learnedCountFrom = this.#otherGivenSilentSince(failed) + limits.GIVEN_HEAD_START_MS;
-    let best: { endpoint?: string; hadLeaderAt: number } = { hadLeaderAt: -Infinity };
+    let best: { endpoint?: string; hadLeaderAt: number } = { hadLeaderAt: workedAt };
     for (const [endpoint, { hadLeaderAt = -Infinity }] of this.#reports) {
       const counts =
         this.cluster.settings.endpoints.includes(endpoint) ||

@@ -11,7 +11,7 @@ import math
 from dataclasses import dataclass, field
 
 from . import _limits
-from ._connections import ConnectionPool, Dialer, cluster_in, identify
+from ._connections import ConnectionPool, Dialer, cluster_in
 from ._errors import Rejected
 from ._http import NoAnswer, NotSent
 from ._options import ClusterName, Endpoint
@@ -109,7 +109,7 @@ class ClusterChoice:
 
         async def ask(endpoint: Endpoint) -> None:
             try:
-                answers[endpoint] = await self._identify(endpoint)
+                answers[endpoint] = await self.identify(endpoint)
             except NoAnswer:
                 answers[endpoint] = {}
             else:
@@ -123,9 +123,18 @@ class ClusterChoice:
                 await asyncio.gather(*map(ask, self._options.endpoints))
         return answers
 
-    async def _identify(self, endpoint: Endpoint) -> Message:
-        with contextlib.closing(await ConnectionPool(endpoint, self._dialer).take()) as connection:
-            return await identify(connection)
+    async def identify(self, endpoint: Endpoint, timeout: float | None = None) -> Message:
+        """Raises NoAnswer."""
+        with contextlib.closing(ConnectionPool(endpoint, self._dialer)) as pool:
+            answer = await pool.identify(timeout)
+            if self.is_led(answer):
+                pool.leave_spare()
+            return answer
+
+    def is_led(self, answer: Message) -> bool:
+        """Returns whether the server has a leader, and is of a cluster that this client may use."""
+        name = cluster_in(answer)
+        return name is not None and self.allows(name) and bool(answer.get("has_leader"))
 
     def _live_clusters(self, answers: dict[Endpoint, Message]) -> list[_FoundCluster]:
         pin = self._options.cluster

@@ -52,11 +52,49 @@ class _Lookup(Generic[T]):
         return self._known
 
 
+class Spares:
+    """The connections on which servers have just said that they have a leader.
+
+    The client is about to use one of these servers, and so needs no second handshake with it. The others are closed soon.
+    """
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = seconds
+        self._kept: dict[Endpoint, tuple[Connection, Address, asyncio.TimerHandle]] = {}
+        self._is_closed = False
+
+    def keep(self, endpoint: Endpoint, connection: Connection, address: Address) -> None:
+        if self._is_closed or endpoint in self._kept:
+            connection.close()
+        else:
+            self._kept[endpoint] = connection, address, asyncio.get_running_loop().call_later(self._seconds, self._drop, endpoint)
+
+    def take(self, endpoint: Endpoint) -> tuple[Connection, Address] | None:
+        if endpoint not in self._kept or not self._kept[endpoint][0].is_reusable():
+            self._drop(endpoint)
+            return None
+        connection, address, expiry = self._kept.pop(endpoint)
+        expiry.cancel()
+        return connection, address
+
+    def close(self) -> None:
+        self._is_closed = True
+        for endpoint in list(self._kept):
+            self._drop(endpoint)
+
+    def _drop(self, endpoint: Endpoint) -> None:
+        if endpoint in self._kept:
+            connection, _, expiry = self._kept.pop(endpoint)
+            expiry.cancel()
+            connection.close()
+
+
 class Dialer:
     """Remembers the addresses of each name, and the TLS files, for the life of a client."""
 
     def __init__(self, options: Options) -> None:
         self.options = options
+        self.spares = Spares(options.attempt_timeout)
         self._timeout = min(LOOKUP_TIMEOUT, options.attempt_timeout / 8)
         self._names: dict[Endpoint, _Lookup[list[Address]]] = {}
         self._tls = options.tls and _Lookup("conclave-tls", options.tls.renewed, options.tls.context)
@@ -115,6 +153,10 @@ class ConnectionPool:
             if connection.is_reusable():
                 return connection
             connection.close()
+        # Only the first connection may lead to any address of the name, and a learned address must be checked.
+        if not self.address and not self.learned_from and (spare := self._dialer.spares.take(self.endpoint)):
+            connection, self.address = spare
+            return connection
         try:
             async with asyncio.timeout(self._dialer.options.attempt_timeout):
                 *others, last = [self.address] if self.address else await self._dialer.resolve(self.endpoint)
@@ -127,7 +169,7 @@ class ConnectionPool:
         except (OSError, NoAnswer) as error:
             raise NotSent(describe(error)) from error
 
-    async def identify(self, timeout: float) -> Message:
+    async def identify(self, timeout: float | None) -> Message:
         """Asks on a connection that nothing else is using. Raises NoAnswer."""
         connection = await self.take()
         try:
@@ -146,6 +188,11 @@ class ConnectionPool:
             connection.close()
         else:
             self._idle.append(connection)
+
+    def leave_spare(self) -> None:
+        """Leaves an idle connection to whoever next needs one to this endpoint."""
+        if self._idle and self.address:
+            self._dialer.spares.keep(self.endpoint, self._idle.pop(), self.address)
 
     def close(self) -> None:
         self._is_closed = True

@@ -3,8 +3,9 @@
 It goes to one that the inquiry has found with a leader. Without such news, all given endpoints come first, then one learned address,
 and then the given ones again. So dead learned addresses add little to an outage that ends by itself.
 """
+import math
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from . import _reasons
 from ._batches import Server
@@ -16,6 +17,7 @@ from ._log import log
 from ._members import Members
 from ._operations import RETRY_DELAY
 from ._options import Endpoint, Options
+from ._runtime import now
 
 
 class Outage:
@@ -24,6 +26,10 @@ class Outage:
     def __init__(self) -> None:
         self.failed: set[Endpoint] = set()  # the given endpoints that have not worked since they failed
         self.is_reported = False
+
+    def shuffled(self, endpoints: Sequence[Endpoint]) -> list[Endpoint]:
+        """Returns a random order, with those that are known to fail last."""
+        return sorted(random.SystemRandom().sample(endpoints, len(endpoints)), key=self.failed.__contains__)
 
 
 class Failover:
@@ -34,14 +40,14 @@ class Failover:
         self._inquiry = inquiry
         self._server_at = server_at
         self._outage = outage
-        choices = [each for each in options.endpoints if each not in outage.failed] or options.endpoints
-        self._index = options.endpoints.index(choices[random.SystemRandom().randrange(len(choices))])
+        self._order = outage.shuffled(options.endpoints)  # It begins with the given endpoint that was used last.
         self._learned_index = random.SystemRandom().randrange(1 << 16)
         self._failures = 0
+        self._worked_at = -math.inf
         self._given_failures_in_a_row = 0
         self._causes: dict[Endpoint, str] = {}
         self._reasons: dict[Endpoint, str] = {}
-        self.server = server_at(members.pool_for(options.endpoints[self._index], has_short_connect_timeout=True))
+        self.server = server_at(members.pool_for(self._order[0], has_short_connect_timeout=True))
 
     def close(self) -> None:
         self.server.pool.close()
@@ -56,6 +62,7 @@ class Failover:
 
     def on_success(self) -> None:
         self._failures = self._given_failures_in_a_row = 0
+        self._worked_at = now()
         self._causes.clear()
         self._reasons.clear()
         self._outage.failed.discard(self.server.endpoint)
@@ -68,6 +75,9 @@ class Failover:
         if server is self.server:
             self._causes[server.endpoint] = error.message if isinstance(error, Rejected) else describe(error)
             self._reasons[server.endpoint] = error.reason if isinstance(error, Rejected) else "NO_SERVER"
+            # In one fixed order, all clients of a server would go to the same one, and a rolling restart would gather them all.
+            if self._failures == 0:
+                self._order[1:] = self._outage.shuffled(self._order[1:])
             self._failures += 1
             if not server.pool.learned_from:
                 self._outage.failed.add(server.endpoint)
@@ -88,16 +98,19 @@ class Failover:
 
     def _successor_of(self, failed: Endpoint) -> Endpoint:
         given = self._options.endpoints
-        if found := self._inquiry.successor_of(failed):
-            self._index = given.index(found) if found in given else self._index
+        if found := self._inquiry.successor_of(failed, self._worked_at):
+            self._turn_to(self._order.index(found) if found in given else 0)
             return found
         learned = self._members.learned() if self._given_failures_in_a_row >= len(given) else []
         self._learned_index += bool(learned)
         return learned[self._learned_index % len(learned)] if learned else self._next_given()
 
     def _next_given(self) -> Endpoint:
-        self._index = (self._index + 1) % len(self._options.endpoints)
-        return self._options.endpoints[self._index]
+        self._turn_to(1)
+        return self._order[0]
+
+    def _turn_to(self, index: int) -> None:
+        self._order = self._order[index:] + self._order[:index]
 
     def _move_to(self, endpoint: Endpoint) -> None:
         self.close()

@@ -4,7 +4,6 @@ A server that is frozen or cut off closes no connection, and waiting for two of 
 asked meanwhile, one at a time and in random order, and no question waits for an earlier one. docs/internals/libraries.md has the rule.
 """
 import asyncio
-import contextlib
 import math
 import random
 from collections.abc import Callable
@@ -12,7 +11,7 @@ from dataclasses import dataclass
 
 from . import _limits
 from ._choice import ClusterChoice
-from ._connections import ConnectionPool, Dialer, cluster_in
+from ._connections import Dialer
 from ._http import NoAnswer
 from ._options import Endpoint
 from ._runtime import now, spawn
@@ -59,12 +58,16 @@ class Inquiry:
         return bool(voter_id) and any(report.had_leader_at > since and report.replaced_leader_id == voter_id
                                       for report in self._reports.values())
 
-    def successor_of(self, failed: Endpoint) -> Endpoint | None:
-        """Returns the endpoint that has had a leader last, if any. The failed one is not offered again before it has answered anew."""
+    def successor_of(self, failed: Endpoint, worked_at: float) -> Endpoint | None:
+        """Returns the endpoint that has had a leader last, if any. The failed one is not offered again before it has answered anew.
+
+        An answer from before the last success is of no use, and would shun a server that has restarted since.
+        """
         self._forget_old_reports()
         if failed in self._reports:
             self._reports[failed].had_leader_at = -math.inf
-        return self._best_other_than(failed)
+        best = self._best_other_than(failed)
+        return best if best and self._reports[best].had_leader_at >= worked_at else None
 
     def _best_other_than(self, endpoint: Endpoint) -> Endpoint | None:
         learned_count_from = self._other_given_silent_since(endpoint) + _limits.GIVEN_HEAD_START
@@ -101,8 +104,7 @@ class Inquiry:
 
     async def _await_answer(self, endpoint: Endpoint, report: _Report) -> None:
         try:
-            with contextlib.closing(ConnectionPool(endpoint, self._dialer)) as pool:
-                answer = await pool.identify(self._dialer.options.attempt_timeout)
+            answer = await self._choice.identify(endpoint, self._dialer.options.attempt_timeout)
         except NoAnswer:
             report.had_leader_at = -math.inf
         else:
@@ -111,8 +113,7 @@ class Inquiry:
             report.question = None
 
     def _note(self, endpoint: Endpoint, report: _Report, answer: Message) -> None:
-        name = cluster_in(answer)
-        has_leader = name is not None and self._choice.allows(name) and bool(answer.get("has_leader"))
+        has_leader = self._choice.is_led(answer)
         report.silent_since = math.inf
         report.had_leader_at = report.asked_at if has_leader else -math.inf
         report.replaced_leader_id = answer.get("replaced_leader_id")

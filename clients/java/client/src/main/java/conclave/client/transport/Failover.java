@@ -8,6 +8,9 @@ import static java.util.stream.Collectors.joining;
 import conclave.client.RejectedException;
 import conclave.client.core.Operations;
 import conclave.client.wire.Reasons;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Comparator;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -15,8 +18,8 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.BiFunction;
 import java.util.function.Supplier;
-import java.util.function.UnaryOperator;
 
 /**
  * Moves to a server that the inquiry has found with a leader, and warns once per outage. Without such news, it goes through the endpoints
@@ -34,17 +37,25 @@ public final class Failover {
     /** The given endpoints that have not worked since they failed. */
     private final Set<Endpoint> failed = ConcurrentHashMap.newKeySet();
     private final AtomicBoolean isReported = new AtomicBoolean();
+
+    /** Makes a random order, with those that are known to fail last. */
+    private void shuffle(List<Endpoint> endpoints) {
+      Collections.shuffle(endpoints, ThreadLocalRandom.current());
+      endpoints.sort(Comparator.comparing(Set.copyOf(failed)::contains));
+    }
   }
 
   private final Settings settings;
   private final Outage outage;
   private final Supplier<List<Endpoint>> learned;
-  /** Returns where the inquiry would go from an endpoint that has failed, or null. */
-  private final UnaryOperator<Endpoint> successorOf;
+  /** Returns where the inquiry would go from an endpoint that has failed, given the time of the last success, or null. */
+  private final BiFunction<Endpoint, Double, Endpoint> successorOf;
 
   private final Map<Endpoint, Cause> causes = new LinkedHashMap<>();
+  /** The given endpoints, beginning with the one that was used last. */
+  private final List<Endpoint> order;
+
   private volatile Target target;
-  private int givenIndex;
   private int learnedIndex = ThreadLocalRandom.current().nextInt();
   /** How often a given endpoint has failed in this outage, and how often since the learned ones last had their turn. */
   private long failures;
@@ -52,16 +63,16 @@ public final class Failover {
 
   private int learnedLeft;
   private double learnedUntil;
+  private double workedAt = Double.NEGATIVE_INFINITY;
 
-  Failover(Settings settings, Outage outage, Supplier<List<Endpoint>> learned, UnaryOperator<Endpoint> successorOf) {
+  Failover(Settings settings, Outage outage, Supplier<List<Endpoint>> learned, BiFunction<Endpoint, Double, Endpoint> successorOf) {
     this.settings = settings;
     this.learned = learned;
     this.successorOf = successorOf;
     this.outage = outage;
-    List<Endpoint> working = settings.endpoints().stream().filter(each -> !outage.failed.contains(each)).toList();
-    List<Endpoint> choices = working.isEmpty() ? settings.endpoints() : working;
-    givenIndex = settings.endpoints().indexOf(choices.get(ThreadLocalRandom.current().nextInt(choices.size())));
-    target = new Target(settings.endpoints().get(givenIndex), 0);
+    order = new ArrayList<>(settings.endpoints());
+    outage.shuffle(order);
+    target = new Target(order.get(0), 0);
   }
 
   public Target target() {
@@ -76,6 +87,7 @@ public final class Failover {
   }
 
   public synchronized void onSuccess() {
+    workedAt = now();
     failures = 0;
     failuresInRound = 0;
     learnedLeft = 0;
@@ -94,6 +106,10 @@ public final class Failover {
               ? new Cause(refusal.reason(), refusal.detail()) : new Cause("NO_SERVER", error.getMessage()));
       List<Endpoint> known = learned.get();
       causes.keySet().removeIf(endpoint -> endpoint.isLearned() && !known.contains(endpoint));
+      // In one fixed order, all clients of a server would go to the same one, and a rolling restart would gather them all.
+      if (failures == 0) {
+        outage.shuffle(order.subList(1, servers));
+      }
       if (!failed.endpoint().isLearned()) {
         outage.failed.add(failed.endpoint());
         if (++failures == servers + 2L && !outage.isReported.getAndSet(true)) {
@@ -107,9 +123,9 @@ public final class Failover {
           learnedUntil = now() + settings.detourTimeout() / 2;
         }
       }
-      Endpoint found = successorOf.apply(failed.endpoint());
+      Endpoint found = successorOf.apply(failed.endpoint(), workedAt);
       if (found != null) {
-        givenIndex = found.isLearned() ? givenIndex : settings.endpoints().indexOf(found);
+        Collections.rotate(order, found.isLearned() ? 0 : -order.indexOf(found));
         moveTo(found);
       } else if (learnedLeft > 0 && now() < learnedUntil && !known.isEmpty()) {
         learnedLeft--;
@@ -123,8 +139,8 @@ public final class Failover {
   }
 
   private void moveToGiven() {
-    givenIndex = (givenIndex + 1) % settings.endpoints().size();
-    moveTo(settings.endpoints().get(givenIndex));
+    Collections.rotate(order, -1);
+    moveTo(order.get(0));
   }
 
   private void moveTo(Endpoint endpoint) {

@@ -69,20 +69,23 @@ final class Inquiry {
     return !voter.isEmpty() && reports.values().stream().anyMatch(report -> report.hadLeaderAt > since && report.replacedLeader.equals(voter));
   }
 
-  /** Returns the endpoint that has had a leader last, or null. The failed one is not offered again before it has answered anew. */
-  synchronized Endpoint successorOf(Endpoint failed) {
+  /**
+   * Returns the endpoint that has had a leader last, or null. The failed one is not offered again before it has answered anew.
+   * An answer from before the last success is of no use, and would shun a server that has restarted since.
+   */
+  synchronized Endpoint successorOf(Endpoint failed, double workedAt) {
     forgetOldReports();
     reportOf(failed).hadLeaderAt = LONG_AGO;
-    return bestOtherThan(failed);
+    return bestOtherThan(failed, workedAt);
   }
 
   private Report reportOf(Endpoint endpoint) {
     return reports.computeIfAbsent(endpoint, absent -> new Report());
   }
 
-  private Endpoint bestOtherThan(Endpoint endpoint) {
+  private Endpoint bestOtherThan(Endpoint endpoint, double since) {
     Endpoint best = null;
-    double latest = LONG_AGO;
+    double latest = since;
     for (Endpoint other : candidates(endpoint)) {
       double hadLeaderAt = reportOf(other).hadLeaderAt;
       boolean counts = !other.isLearned() || hadLeaderAt >= otherGivenSilentSince(endpoint) + Limits.GIVEN_HEAD_START;

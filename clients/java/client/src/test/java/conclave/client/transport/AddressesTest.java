@@ -24,7 +24,7 @@ class AddressesTest {
     List<Endpoint> endpoints = given.stream().map(host -> Endpoint.parse(host, false)).toList();
     List<Endpoint> known = Stream.of(learned).map(host -> new Endpoint(host, 1, CLUSTER)).toList();
     return new Failover(new Settings(endpoints, null, "", List.of(""), 10, 10, null, true, null), new Failover.Outage(), () -> known,
-        failed -> null);
+        (failed, workedAt) -> null);
   }
 
   /** Returns the host that is tried next. */
