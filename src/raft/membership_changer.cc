@@ -138,6 +138,10 @@ void Raft::sync_peers() {
   check_identity_proven();
 }
 
+// Safety needs only that the newest configuration is committed and not joint. The first commit of the term is what
+// single-server changes need, where two leaders could each begin a change whose quorums do not meet. Two joint
+// configurations that follow the same one both need its majority. The wait is kept because until then the commit index
+// may be far behind, and a learner would pass for caught up.
 bool Raft::may_change_membership() const {
   const Configuration& newest = state_.configurations().back();
   return state_.commit() >= first_index_of_term_ && newest.index <= state_.commit() && !newest.membership.is_joint();

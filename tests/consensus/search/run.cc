@@ -57,6 +57,10 @@ Run::Run(const Theme& theme, std::string* scenario)
                          .after = [this](const raft::Raft& raft) { rollback_.after_step(cluster_, raft); }});
   say("servers {} entries=1", theme.voters);
   enable_clock_lease();
+  if (theme.follows_votes) {
+    begin_contested_election();
+    return;
+  }
   say("quiet elect 1");
   cluster_.elect(1);
   // An empty server learns the first members only from a snapshot.
@@ -69,6 +73,16 @@ Run::Run(const Theme& theme, std::string* scenario)
     cluster_.add_server(id);
     start_disk(id);
   }
+}
+
+// Servers 1 and 3 become candidates in one term, which random steps rarely bring about.
+void Run::begin_contested_election() {
+  for (const uint8_t id : {uint8_t{1}, uint8_t{3}}) {
+    take({.kind = Kind::kTick, .server = id});
+    take({.kind = Kind::kDeliver, .server = id, .other = 2, .choice = kPreVoteType});
+  }
+  for (const uint8_t id : {uint8_t{1}, uint8_t{3}})
+    take({.kind = Kind::kDeliver, .server = 2, .other = id, .choice = kPreVoteReplyType});
 }
 
 std::string Run::violation() const {

@@ -30,6 +30,7 @@ class Run {
   // Returns true after a violation, or a fault that Raft does not promise to withstand.
   [[nodiscard]] bool is_over() const { return !violation().empty() || is_excused(); }
   [[nodiscard]] std::string violation() const;
+  [[nodiscard]] const Theme& theme() const { return theme_; }
   [[nodiscard]] raft::Cluster& cluster() { return cluster_; }
   [[nodiscard]] const Rollback& rollback() const { return rollback_; }
 
@@ -51,6 +52,7 @@ class Run {
   void drop_all();
   void heal();
   void enable_clock_lease();
+  void begin_contested_election();
 
   template <class... Arguments>
   void say(fmt::format_string<Arguments...> format, Arguments&&... arguments) {

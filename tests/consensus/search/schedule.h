@@ -91,6 +91,7 @@ struct Theme {
   bool has_member_changes = false;
   bool has_wipes = false;
   bool has_rollbacks = false;
+  bool follows_votes = false;  // It begins with two candidates, and seeks states that are near a second vote.
   bool ends_as_star = false;
 };
 
@@ -102,6 +103,7 @@ inline constexpr std::array kThemes = {
     Theme{
         .name = "members", .voters = 4, .servers = 5, .has_holes = true, .has_member_changes = true, .has_wipes = true},
     Theme{.name = "rollbacks", .has_rollbacks = true},
+    Theme{.name = "votes", .has_rollbacks = true, .follows_votes = true},
     Theme{.name = "growth", .voters = 1, .has_member_changes = true, .has_wipes = true, .has_rollbacks = true},
     Theme{.name = "star", .voters = 5, .servers = 5, .has_snapshots = true, .has_holes = true, .ends_as_star = true},
     Theme{.name = "everything",

@@ -1,6 +1,7 @@
 #include "tests/consensus/search/views.h"
 
 #include <algorithm>
+#include <bit>
 #include <initializer_list>
 
 namespace conclave::search {
@@ -63,6 +64,27 @@ uint32_t late_message_types(const raft::Cluster& cluster, NodeId receiver, Term 
   return types;
 }
 
+// A second vote takes two candidates in one term, a vote in a write of its own, the loss of just that write, and a
+// restart that ends before the other request arrives. The other views see no progress in most of these steps.
+uint64_t vote_hash(const raft::Cluster& cluster, const Server& server) {
+  const Vote& vote = server.durable.vote;
+  uint32_t rivals = 0;
+  for (const raft::OwnedMessage& flight : cluster.in_flight()) {
+    const raft::Header& header = flight.message().header;
+    const auto* const request = std::get_if<raft::VoteRequest>(&flight.message().body);
+    if (request != nullptr && !request->pre_vote && header.to == server.id && header.term == vote.term &&
+        header.from != vote.candidate) {
+      rivals |= 1U << header.from.value();
+    }
+  }
+  const auto writes_in_term = std::ranges::count_if(server.finished_writes, [&](const auto& write) {
+    return write.first.vote && write.first.vote->term == vote.term;
+  });
+  const uint64_t role =
+      server.raft == nullptr ? 0 : hash_of(server.raft->role(), server.raft->status().identity_proven);
+  return hash_of(std::popcount(rivals), writes_in_term > 1, vote.candidate.is_set(), vote.candidate == server.id, role);
+}
+
 }  // namespace
 
 std::array<uint64_t, kViews> views_of(Run& run) {
@@ -79,6 +101,14 @@ std::array<uint64_t, kViews> views_of(Run& run) {
     const uint64_t rollback = rollback_hash(run.rollback(), server);
     const uint64_t terms_behind = std::min<uint64_t>(newest - server.durable.vote.term, 2);
     const bool lags = is_up && server.raft->commit() < commit;
+    if (run.theme().follows_votes) {
+      // Only servers in the newest term matter, and only rollbacks that keep the term and lose a vote.
+      const bool is_of_interest =
+          terms_behind == 0 &&
+          (rollback == 0 || (run.rollback().has_lost_vote() && !run.rollback().is_known_to_a_peer()));
+      for (uint64_t& view : views) view += is_of_interest ? hash_of(rollback, vote_hash(cluster, server)) : 0;
+      continue;
+    }
     views[kLogsView] += hash_of(log, rollback, commit.value());
     views[kReplicationView] += hash_of(log, is_up ? replication_hash(*server.raft) : 0);
     views[kRolesView] += hash_of(terms_behind, rollback, lags, is_up ? role_hash(server) : 0);
