@@ -107,11 +107,10 @@ void PoolWorker::handle_event(const client::SessionEvent& event) {
 }
 
 void PoolWorker::apply_item_changes(const std::vector<client::OwnedItems::Change>& changes) {
-  using Kind = client::OwnedItems::Change::Kind;
   for (const auto& [kind, item] : changes) {
-    if (kind == Kind::kLost) {
+    if (kind == client::OwnedItems::Change::Kind::kLost) {
       check_.note_work_stopped(pool_name_, item.name, item.token);
-    } else if (kind == Kind::kAssigned) {
+    } else if (kind == client::OwnedItems::Change::Kind::kAssigned) {
       check_.note_work_started(pool_name_, item.name, item.token, owner_.session_core().id(), *this);
       work_on_item(item);
     } else if (is_cooperative_ || !random_.chance(1, 20)) {
