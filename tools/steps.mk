@@ -13,6 +13,7 @@ upgrade:
 	$(call release,all,conclave client_holder client_conformance_driver)
 	cd clients/java && mvn --batch-mode --quiet --activate-profiles checks test-compile
 	@tests/formats/upgrade/upgrade.py
+	@tests/formats/upgrade/upgrade.py --peer-tls
 	@tests/formats/upgrade/floor.py
 	@tests/formats/upgrade/libraries.py
 	@tests/formats/upgrade/full_disks.py

@@ -3,7 +3,7 @@
 hold locks, lead and stand in line. In each direction a server loses its disk. Nothing that was acknowledged may be
 lost, and no session may end.
 
-upgrade.py [--from COMMIT] [--conclave BINARY] [--holder BINARY]
+upgrade.py [--from COMMIT] [--conclave BINARY] [--holder BINARY] [--peer-tls]
 
 Builds the servers of before from their commit, once, into build/COMMIT. Exit code 0: all of that held.
 """
@@ -222,8 +222,19 @@ def replace_all(cluster, binary, what, after_first=None, loses_disk=False):
 class MixedCluster(clusters.Cluster):
     """Each server runs the build it was given."""
 
+    peer_certificates = None  # for TLS between the servers only
+
     def command(self, server):
-        return [getattr(server, "binary", self.binary), *super().command(server)[1:]]
+        arguments = [getattr(server, "binary", self.binary), *super().command(server)[1:]]
+        if self.peer_certificates:
+            flags = self.peer_certificates.server_arguments(server.name)
+            arguments += flags[flags.index("--peer-cert"):]
+        return arguments
+
+    def use_peer_tls(self) -> None:
+        self.peer_certificates = clusters.Certificates(self.binary, self.directory / "tls")
+        for server in self.servers:
+            self.peer_certificates.issue_server(server.name)
 
     def replace(self, servers, binary):
         for server in servers:
@@ -241,7 +252,10 @@ def conclave(options, endpoints, *arguments):
 
 def run(options):
     before = build_of(options.before)
-    with MixedCluster("conclave", 3, before) as cluster:
+    cluster = MixedCluster("conclave", 3, before)
+    if options.peer_tls:
+        cluster.use_peer_tls()
+    with cluster:
         loads = [Writer(f"writer{i}", cluster, i) for i in range(WRITERS)]
         loads += [Turns(f"turn{i}", cluster, 10 + i) for i in range(3)] + [Leader("leader", cluster, 20)]
         holders = [Holder(options.holder, cluster, i) for i in range(HOLDERS)]
@@ -277,6 +291,7 @@ def main():
     parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="this build")
     parser.add_argument("--holder", default=str(ROOT / "build/release/client_holder"),
                         help="the binary of tests/libraries/cpp_and_python/holder.cc")
+    parser.add_argument("--peer-tls", action="store_true", help="use TLS between the servers")
     problems = run(parser.parse_args())
     for problem in problems:
         print(problem)
