@@ -5,14 +5,18 @@
  * clone that runs beside its original gets no frames, because servers send only to a member's own address, so a copy
  * matters only once it takes the original's place.
  *
+ * Members never leave here. removals.pml covers that.
+ *
  * Each of these definitions brings back an older rule, and must lead to a violation:
  *   RESTORES_HAVE_NO_GENERATION   two restores of one snapshot look alike
  *   CLAIMS_ARE_IGNORED            an empty server founds a cluster although its old one calls
+ *   ONLY_IDS_ARE_COMPARED         a twin, which `init` on a list of one has founded under the old id, goes on
  *   PREPARED_SERVERS_JOIN         a prepared server takes the generation of a running peer, and votes at once
  */
 #define HISTORIES 3 /* how many the operator may create */
 #define LISTED 1    /* the cluster id that derives from --join */
 #define RESTORED 2  /* the one that derives from the snapshot */
+#define LIST_OF_ONE(s) (RESTORED + HISTORIES + 1 + s)
 
 mtype = { EMPTY, PREPARED, DATA, SUPERSEDED };
 typedef Directory {
@@ -20,7 +24,7 @@ typedef Directory {
   byte cluster;
   byte generation;
   byte history;  /* the truth, which no server can read */
-  bool is_alone; /* founded by a plain start, and not grown; all others have the three servers as members */
+  bool is_alone; /* founded by a plain start or on a list of one, and not grown; all others have the three servers as members */
 }
 #define IMAGE 3
 Directory disk[4]; /* disk[IMAGE] is a copy that the operator keeps */
@@ -29,13 +33,18 @@ byte histories;
 byte founders[HISTORIES + 1]; /* by history: a bit for each server that has begun it as a voter */
 
 /* A process forgets these when it ends. */
-bool is_claimed[3]; /* a server of another cluster has called it a member */
+bool is_claimed[3]; /* a server of another history has called it a member */
 byte offer[3];      /* the generation whose offer lists its nonce */
 
 #define has_data(s) (disk[s].kind == DATA)
 #define counts_all(s) (has_data(s) && !disk[s].is_alone)
 #define accept(s, t) (has_data(s) && has_data(t) && disk[s].cluster == disk[t].cluster && \
   (disk[s].generation == disk[t].generation || disk[s].generation == 0 || disk[t].generation == 0))
+#ifdef ONLY_IDS_ARE_COMPARED
+#define names_differ(s, t) (disk[s].cluster != disk[t].cluster)
+#else
+#define names_differ(s, t) (disk[s].cluster != disk[t].cluster || disk[s].generation != disk[t].generation)
+#endif
 #define has_quorum(s) (has_data(s) && (disk[s].is_alone || accept(s, (s + 1) % 3) || accept(s, (s + 2) % 3)))
 
 inline write(s, new_kind, new_cluster, new_generation, new_history, alone) {
@@ -83,11 +92,16 @@ proctype machine(byte me, peer, third) {
        histories++;
        write(me, DATA, RESTORED + histories, histories, histories, true)
      }
+  /* So has `init` on a list of one, whose cluster has the same id each time. */
+  :: d_step { !is_claimed[me] && histories < HISTORIES && disk[me].kind == EMPTY ->
+       histories++;
+       write(me, DATA, LIST_OF_ONE(me), histories, histories, true)
+     }
   /* The peer's greeting arrives. */
-  :: d_step { counts_all(peer) && (disk[me].kind == EMPTY || disk[me].is_alone) && disk[me].cluster != disk[peer].cluster ->
+  :: d_step { counts_all(peer) && (disk[me].kind == EMPTY || disk[me].is_alone) && disk[me].history != disk[peer].history ->
        is_claimed[me] = true;
 #ifndef CLAIMS_ARE_IGNORED
-       if :: has_data(me) -> write(me, SUPERSEDED, 0, 0, 0, false) :: else fi
+       if :: has_data(me) && names_differ(me, peer) -> write(me, SUPERSEDED, 0, 0, 0, false) :: else fi
 #endif
      }
   /* A leader admits an empty member under a new incarnation. One that has just added members may still be their only voter. */

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Checks formation.pml exhaustively with Spin, and checks that each older rule in it leads to its violation."""
+"""Checks formation.pml and removals.pml exhaustively with Spin, and checks that each older rule in them leads to its violation."""
 from spin import SpinTest, main
 
 
@@ -17,6 +17,25 @@ class Formation(SpinTest):
 
     def test_a_prepared_server_that_simply_joins_has_forgotten_votes(self):
         self.assert_violates("PREPARED_SERVERS_JOIN", "founders")
+
+    def test_a_twin_goes_on_if_only_cluster_ids_are_compared(self) -> None:
+        self.assert_violates("ONLY_IDS_ARE_COMPARED", "is_alone")
+
+
+class Removals(SpinTest):
+    MODEL = "removals.pml"
+
+    def test_no_sequence_of_steps_breaks_a_rule(self) -> None:
+        self.assert_holds(states_min=10_000)
+
+    def test_a_member_that_trusts_its_join_accepts_an_image(self) -> None:
+        self.assert_violates("JOIN_IS_TRUSTED", "records")
+
+    def test_the_record_of_an_image_must_stop_nobody(self) -> None:
+        self.assert_violates("ANY_RECORD_STOPS", "gone")
+
+    def test_a_member_under_a_recorded_id_is_stopped(self) -> None:
+        self.assert_violates("IDS_ARE_REUSED", "gone")
 
 
 if __name__ == "__main__":
