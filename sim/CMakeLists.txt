@@ -52,6 +52,7 @@ conclave_library(conclave_sim_scenarios
 # Which cluster a directory belongs to, under an operator who makes mistakes.
 conclave_library(conclave_sim_formation
   SOURCES formation/check.cc formation/operator.cc formation/process.cc formation/suite.cc formation/volumes_suite.cc formation/world.cc
+    formation/members_suite.cc formation/scenario.cc
   DEPENDS conclave_formation conclave_node conclave_raft_testing conclave_sim)
 
 # Whole clusters in fixed steps, under running clients: restores, recoveries, promotions, the moves of a namespace, and bad workers.
@@ -228,6 +229,9 @@ simulation(formation.twice formation --seeds 1-2 --seconds 120 --twice)
 # Volumes that are not mounted or not readable for a while, and members that are removed and added again.
 simulated_range(volumes volumes "--seeds;1-10;--seconds;120" "${formation_range}")
 simulation(volumes.twice volumes --seeds 1-2 --seconds 120 --twice)
+# Images of removed servers, a repeated init, lost disks with wrong clocks, and a restore with a closed port.
+simulated_range(members members "--seeds;1-16;--seconds;60" "${formation_range}")
+simulation(members.twice members --seeds 1-4 --seconds 30 --twice)
 simulated_range(recovery recovery "--seeds;1-4;--seconds;60" "${recovery_range}")
 simulation(recovery.twice recovery --seeds 1-2 --seconds 30 --twice)
 simulated_range(move move "--seeds;1-4;--seconds;60" "${move_range}")

@@ -10,6 +10,7 @@
 #include "sim/access/access_suite.h"
 #include "sim/all/suite.h"
 #include "sim/coordination/layers_suite.h"
+#include "sim/formation/members_suite.h"
 #include "sim/formation/suite.h"
 #include "sim/formation/volumes_suite.h"
 #include "sim/move/suite.h"
@@ -222,6 +223,7 @@ int main(int argc, char** argv) {
   conclave::sim::add_vectors_suite();
   conclave::sim::add_formation_suite();
   conclave::sim::add_volumes_suite();
+  conclave::sim::add_members_suite();
   conclave::sim::add_recovery_suite();
   conclave::sim::add_move_suite();
   conclave::sim::add_workers_suite();

@@ -110,7 +110,9 @@ void FormationOperator::init(size_t machine) {
 void FormationOperator::start_over() {
   for (const size_t machine : all_machines()) set_aside(machine);
   if (random_.coin()) {
-    start_with(any_machine(), {});
+    const size_t founder = any_machine();
+    start_with(founder, {.join = random_.coin() ? std::vector{founder} : std::vector<size_t>()});
+    init(founder);
     world_.run_for(seconds(2));
     grow();
     grow();
@@ -153,18 +155,7 @@ bool FormationOperator::restore(size_t machine, const Snapshot& snapshot, const 
   if (!revision) return false;
   set_aside(machine);
   say(fmt::format("restores revision {} on {}", snapshot.state.revision, machine_name(machine)));
-  raft::DurableState log;
-  log.group = kFormationGroup;
-  log.vote = {.term = Term(2), .incarnation = Incarnation(1)};
-  log.snapshot = {.last = {.term = Term(2), .index = snapshot.index}, .membership = founding_membership(join)};
-  log.commit = snapshot.index;
-  const std::string source = fmt::format("{} {} {}", snapshot.state.point, snapshot.index, fmt::join(join, " "));
-  world_.machine(machine).directory = {.cluster = ClusterId(hash_of_text(source)),
-                                       .node = id_by_name(machine),
-                                       .generation = {.has_data = true},
-                                       .origin = {.kind = Kind::kPrepared},
-                                       .log = std::move(log),
-                                       .snapshot = {.revision = *revision, .point = snapshot.state.point}};
+  world_.machine(machine).directory = prepared_directory(machine, join, snapshot.state, snapshot.index, *revision);
   world_.machine(machine).command = {.join = join};
   restored_from_.at(machine) = snapshot;
   if (join.size() > 1) prepared_copies_.at(machine) = world_.machine(machine).directory;
@@ -230,7 +221,10 @@ void FormationOperator::act_at_random() {
       const size_t other = (machine + 1) % kFormationMachines;
       const std::array<std::vector<size_t>, 3> wrong_lists = {
           {{}, {machine}, {std::min(machine, other), std::max(machine, other)}}};
-      return start_with(machine, {.join = wrong_lists.at(random_.below(wrong_lists.size()))});
+      start_with(machine, {.join = wrong_lists.at(random_.below(wrong_lists.size()))});
+      // Some scripts run it after every start.
+      if (random_.coin()) init(machine);
+      return;
     }
     case 4:
       say(fmt::format("cuts off only {}, or nobody", machine_name(machine)));
@@ -305,6 +299,9 @@ void FormationOperator::follow_advice_of(size_t machine) {
     case StartupWait::kSecondCluster:
       wipe(machine);
       return start_with(machine, {.join = all_machines()});
+    case StartupWait::kReadmission:
+      if (asked.command.join.size() < kFormationMachines) start_with(machine, {.join = all_machines()});
+      return;
     case StartupWait::kOtherClusterFlag:
       return start_with(machine, {.join = asked.command.join});
     case StartupWait::kAgreeingClocks:

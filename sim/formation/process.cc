@@ -4,6 +4,8 @@
 #include <utility>
 
 #include "base/assert.h"
+#include "base/boot_number.h"
+#include "node/membership/removals.h"
 #include "raft/codec.h"
 #include "server/formation/first_revision.h"
 
@@ -16,7 +18,7 @@ constexpr char kRaftFrame = 1;
 // A real link keeps the frames that are sent while it connects, and writes them first.
 constexpr size_t kFramesKeptWhileDown = 3;
 
-// Like a real boot number, it follows the time. Nothing starts twice in one instant.
+// It only tells the ends of links apart. Nothing starts twice in one instant.
 BootNumber boot_at(Instant now) {
   return BootNumber(static_cast<uint64_t>(to_milliseconds(now - Instant())));
 }
@@ -25,13 +27,6 @@ ClusterId cluster_of_list(const std::vector<size_t>& join) {
   std::string text = "cluster";
   for (const size_t machine : join) text += machine_name(machine);
   return ClusterId(hash_of_text(text));
-}
-
-size_t machine_of(NodeId id) {
-  for (size_t machine = 0; machine < kFormationMachines; ++machine) {
-    if (id == id_by_name(machine) || id == id_by_address(machine)) return machine;
-  }
-  UNREACHABLE();
 }
 
 std::string encode_snapshot(const HistoryState& state) {
@@ -52,13 +47,15 @@ int64_t FormationProcess::Surroundings::wall_microseconds(size_t machine) const 
 }
 
 FormationProcess::FormationProcess(Surroundings& surroundings, size_t machine, SimDirectory& directory,
-                                   StartCommand command)
+                                   StartCommand command, BootNumber boot_to_exceed)
     : surroundings_(surroundings),
       machine_(machine),
       directory_(&directory),
       command_(std::move(command)),
       highest_token_at_start_(surroundings.check.highest_token(directory.snapshot)),
-      link_boot_(boot_at(surroundings.now)) {
+      link_boot_(boot_at(surroundings.now)),
+      boot_(boot_to_exceed) {
+  draw_boot_number();
   server::Formation::Options options{.name = machine_name(machine),
                                      .id_by_name = id_by_name(machine),
                                      .id_by_address = id_by_address(machine),
@@ -75,6 +72,24 @@ FormationProcess::FormationProcess(Surroundings& surroundings, size_t machine, S
   formation_ = std::make_unique<server::Formation>(std::move(options), std::move(contents), host);
   update_links();
   formation_->start(surroundings_.now);
+}
+
+// Half of the machines start before their clock is set, and some of those have no battery.
+void FormationProcess::draw_boot_number() {
+  constexpr int64_t kErrorMax = int64_t{10} * 3'600'000;
+  int64_t wall = wall_microseconds() / 1000;
+  if (surroundings_.random.coin()) {
+    const auto error = static_cast<int64_t>(surroundings_.random.below(2 * kErrorMax)) - kErrorMax;
+    wall = surroundings_.random.chance(1, 4) ? 5000 : wall + error;
+  }
+  directory_->boot = boot_ = next_boot(std::max(directory_->boot, boot_), wall, random());
+}
+
+void FormationProcess::start_again_above(BootNumber boot) {
+  if (is_dead_) return;
+  ++surroundings_.counts["boot numbers raised"];
+  boot_to_exceed_ = boot;
+  is_dead_ = true;
 }
 
 // Does what server::open_data_directory() does with files.
@@ -132,7 +147,7 @@ std::vector<NodeId> FormationProcess::peers() {
 }
 
 std::string FormationProcess::name_of(NodeId member) {
-  return machine_name(machine_of(member));
+  return machine_name(machine_with_id(member));
 }
 
 void FormationProcess::read_again(bool may_give_up_data) {
@@ -145,7 +160,8 @@ void FormationProcess::read_again(bool may_give_up_data) {
 
 void FormationProcess::stop_removed() {
   ++surroundings_.counts["removed servers stopped"];
-  surroundings_.on_stopped_as_removed(machine_);
+  if (!surroundings_.removed.contains(directory_->node))
+    surroundings_.check.violate(machine_name(machine_) + " is a member, but has stopped as removed");
   is_dead_ = true;
 }
 
@@ -184,6 +200,7 @@ void FormationProcess::finish_reopening() {
   reopening_as_.reset();
   repair_evidence_.reset();
   ASSERT(raft_ == nullptr);
+  draw_boot_number();
   if (cluster != directory_->cluster || node != directory_->node) {
     accepts_unlisted_ = true;
     link_boot_ = boot_at(surroundings_.now).next();
@@ -212,7 +229,7 @@ void FormationProcess::finish_first_entry() {
 void FormationProcess::start_replica(Duration sole_voter_wait) {
   const raft::Options options{.group = kFormationGroup,
                               .self = directory_->node,
-                              .boot = boot_at(surroundings_.now),
+                              .boot = boot_,
                               .seed = random(),
                               .sole_voter_wait = sole_voter_wait};
   RecoveredState recovered = directory_->log ? directory_->log->recover() : RecoveredState{.group = kFormationGroup};
@@ -253,27 +270,59 @@ void FormationProcess::report(Event event, NodeId) {
 
 // ---- Running ----
 
-// Like server::PeerDirectory: the members, and without a leader also every server that it has heard of, by both ids.
+bool FormationProcess::is_member_with_leader() const {
+  return raft_ != nullptr && raft_->membership().contains(directory_->node) &&
+         raft_->membership().contains(raft_->leader());
+}
+
+bool FormationProcess::is_in_join(NodeId id) const {
+  return std::ranges::count(command_.join, machine_with_id(id)) > 0;
+}
+
+bool FormationProcess::may_miss_members() const {
+  return accepts_unlisted_ || (raft_ != nullptr && command_.join.size() <= 1);
+}
+
+bool FormationProcess::admits(NodeId caller) const {
+  const bool has_replica = raft_ != nullptr;
+  return server::admits({.is_member_with_leader = is_member_with_leader(),
+                         .knows_members = has_replica && server::knows_members(raft_->membership(), directory_->node,
+                                                                               raft_->vote().incarnation),
+                         .may_miss_members = may_miss_members()},
+                        {.is_recorded_as_removed = has_record_of_removal(caller),
+                         .is_member = has_replica && (raft_->membership().contains(caller) ||
+                                                      raft_->membership_at(raft_->commit()).contains(caller)),
+                         .is_vouched_for = announced_members_.contains(caller),
+                         .is_in_join = is_in_join(caller)});
+}
+
+void FormationProcess::on_call(NodeId from) {
+  if (is_in_join(from) || admits(from)) callers_.insert(from);
+}
+
+// Like server::PeerDirectory: the members, and without a leader also every server that it has heard of.
 void FormationProcess::update_links() {
   std::vector<NodeId> wanted;
   if (raft_ != nullptr) {
-    for (const Member& member : raft_->membership().members()) wanted.push_back(member.id);
-  }
-  if (raft_ == nullptr || !raft_->membership().contains(raft_->leader()) ||
-      !raft_->membership().contains(directory_->node)) {
-    const bool accepts_unlisted =
-        accepts_unlisted_ || (raft_ != nullptr && !raft_->status().voter && command_.join.size() <= 1);
-    for (size_t machine = 0; machine < kFormationMachines; ++machine) {
-      if (!accepts_unlisted && std::ranges::find(command_.join, machine) == command_.join.end()) continue;
-      wanted.insert(wanted.end(), {id_by_name(machine), id_by_address(machine)});
+    for (const Membership* membership : {&raft_->membership(), &raft_->membership_at(raft_->commit())}) {
+      for (const Member& member : membership->members()) wanted.push_back(member.id);
     }
-    for (const Member& member : announced_members_.members()) wanted.push_back(member.id);
-  } else {
-    announced_members_ = {};
   }
+  if (is_member_with_leader()) {
+    announced_members_ = {};
+    callers_.clear();
+    accepts_unlisted_ = false;
+  } else {
+    for (const size_t machine : command_.join)
+      wanted.insert(wanted.end(), {id_by_name(machine), id_by_address(machine)});
+    wanted.insert(wanted.end(), callers_.begin(), callers_.end());
+    for (const Member& member : announced_members_.members()) wanted.push_back(member.id);
+  }
+  std::erase_if(wanted, [this](NodeId id) { return has_record_of_removal(id); });
   std::erase_if(links_, [&](const auto& link) { return std::ranges::find(wanted, link.first) == wanted.end(); });
   for (const NodeId id : wanted) {
-    if (machine_of(id) != machine_) links_.try_emplace(id, Link{.machine = machine_of(id)});
+    if (!links_.contains(id) && machine_with_id(id) != machine_)
+      links_.emplace(id, Link{.machine = machine_with_id(id)});
   }
 }
 
@@ -298,15 +347,19 @@ void FormationProcess::propose(uint64_t command) {
   step(raft::Propose{.commands = {&bytes, 1}});
 }
 
-void FormationProcess::add_member(size_t machine) {
+void FormationProcess::add_member(size_t machine, MemberRole role) {
   Membership target = raft_->membership();
-  target.set({.id = id_by_address(machine), .role = MemberRole::kPromotable});
+  NodeId id = id_by_address(machine);
+  while (has_record_of_removal(id)) id = NodeId(id.value() + 1);
+  surroundings_.removed.erase(id);
+  target.set({.id = id, .role = role});
   step(raft::ProposeMembership{.target = target});
 }
 
 void FormationProcess::remove_member(NodeId member) {
   Membership target = raft_->membership();
   target.remove(member);
+  surroundings_.removed.insert(member);
   step(raft::ProposeMembership{.target = target});
 }
 
@@ -334,9 +387,23 @@ void FormationProcess::on_frame(NodeId from, const Frame& frame) {
   if (!formation_->may_be_repaired_by(from)) return;
   const Instant now = surroundings_.now;
   if (!repair_evidence_)
-    repair_evidence_.emplace(formation_->doubt() ? now + node::kRepairDelay : now, directory_->node, link_boot_);
+    repair_evidence_.emplace(formation_->doubt() ? now + node::kRepairDelay : now, directory_->node, boot_.prev());
   // Clients write all the time, so the empty command is not needed.
-  if (repair_evidence_->on_frame(now, from, frame.bytes).is_proven) formation_->on_repair_evidence(now, from);
+  const node::RepairEvidence::Reaction reaction = repair_evidence_->on_frame(now, from, frame.bytes);
+  if (reaction.boot_to_exceed != BootNumber()) return start_again_above(reaction.boot_to_exceed);
+  if (reaction.is_proven) formation_->on_repair_evidence(now, from);
+}
+
+void FormationProcess::apply_committed() {
+  for (; applied_ < raft_->commit(); applied_ = applied_.next()) {
+    const Entry& entry = raft_->entry(applied_.next());
+    if (entry.type == EntryType::kConfiguration && surroundings_.records_removals) {
+      for (const NodeId id : node::leaving_members(raft_->membership_at(applied_), raft_->membership_at(entry.index)))
+        removal_records_.insert(id);
+    }
+    if (entry.type != EntryType::kCommand || entry.payload.view().empty()) continue;
+    state_ = surroundings_.check.apply(state_, ByteReader(entry.payload.view()).fixed<uint64_t>());
+  }
 }
 
 void FormationProcess::step(const raft::Input& input) {
@@ -365,12 +432,9 @@ void FormationProcess::step(const raft::Input& input) {
     encode(outgoing.message, frame);
     send(outgoing.message.header.to, std::move(frame));
   }
-  for (; applied_ < raft_->commit(); applied_ = applied_.next()) {
-    const Entry& entry = raft_->entry(applied_.next());
-    if (entry.type != EntryType::kCommand || entry.payload.view().empty()) continue;
-    state_ = surroundings_.check.apply(state_, ByteReader(entry.payload.view()).fixed<uint64_t>());
-  }
+  apply_committed();
   if (output.write) step(raft::WriteDone{.sequence = output.write->sequence});
+  if (raft_->boot_to_exceed() != BootNumber()) return start_again_above(raft_->boot_to_exceed());
   if (output.chunk) {
     const raft::ChunkToStore& chunk = *output.chunk;
     const bool is_whole = chunk.offset == 0 && chunk.bytes.size() == chunk.total;

@@ -8,6 +8,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -27,10 +28,11 @@ class FormationProcess final : private server::FormationHost {
     Instant now{std::chrono::seconds(1000)};
     Random random;
     FormationCheck check;
-    std::vector<int64_t> clock_errors = std::vector<int64_t>(kFormationMachines);  // in microseconds, by machine
+    std::vector<int64_t> clock_errors = std::vector<int64_t>(kFormationMachinesMax);  // in microseconds, by machine
     bool has_sudden_deaths = true;
-    bool refuses_unknown_servers = false;  // The suite `formation` removes nobody, and leaves this out.
-    std::function<void(size_t machine)> on_stopped_as_removed;
+    size_t machines = kFormationMachines;
+    bool records_removals = true;  // as from feature level 13 on
+    std::set<NodeId> removed;      // no other server may stop as removed
     std::map<std::string, uint64_t> counts;
 
     [[nodiscard]] int64_t wall_microseconds(size_t machine) const;
@@ -49,17 +51,26 @@ class FormationProcess final : private server::FormationHost {
   };
 
   // `directory` must outlive the process, and its origin must not be kSuperseded.
-  FormationProcess(Surroundings& surroundings, size_t machine, SimDirectory& directory, StartCommand command);
+  FormationProcess(Surroundings& surroundings, size_t machine, SimDirectory& directory, StartCommand command,
+                   BootNumber boot_to_exceed = {});
 
   void tick();
   void propose(uint64_t command);
-  void add_member(size_t machine);
+  void add_member(size_t machine, MemberRole role = MemberRole::kPromotable);
   void remove_member(NodeId member);
+  // A server of its cluster has dialled it.
+  void on_call(NodeId from);
   void on_link_up(NodeId peer);
   void on_link_broken(NodeId peer);
   void on_frame(NodeId from, const Frame& frame);
   void on_members_announced(const Membership& members) { announced_members_ = members; }
 
+  // Like server::PeerDirectory::is_known().
+  [[nodiscard]] bool admits(NodeId caller) const;
+  [[nodiscard]] bool has_record_of_removal(NodeId id) const { return removal_records_.contains(id); }
+  [[nodiscard]] bool is_member_with_leader() const;
+  // If this is set, the process has ended and starts again by itself.
+  [[nodiscard]] BootNumber boot_to_exceed() const { return boot_to_exceed_; }
   [[nodiscard]] server::Formation& formation() { return *formation_; }
   [[nodiscard]] const raft::Raft* raft() const { return raft_.get(); }  // null until the replica starts
   [[nodiscard]] std::map<NodeId, Link>& links() { return links_; }
@@ -96,6 +107,11 @@ class FormationProcess final : private server::FormationHost {
   void report(Event event, NodeId peer) override;
 
   [[nodiscard]] server::DirectoryContents open(ClusterId cluster, NodeId node);
+  void draw_boot_number();
+  void start_again_above(BootNumber boot);
+  [[nodiscard]] bool is_in_join(NodeId id) const;
+  [[nodiscard]] bool may_miss_members() const;
+  void apply_committed();
   void die_perhaps();
   void finish_saves();
   void finish_reopening();
@@ -111,6 +127,8 @@ class FormationProcess final : private server::FormationHost {
   const int64_t highest_token_at_start_;
   const Instant started_at_ = surroundings_.now;
   BootNumber link_boot_;
+  BootNumber boot_;
+  BootNumber boot_to_exceed_;
   std::vector<std::function<void()>> unfinished_saves_;
   std::optional<std::pair<ClusterId, NodeId>> reopening_as_;
   bool is_reading_again_ = false;
@@ -119,6 +137,8 @@ class FormationProcess final : private server::FormationHost {
   bool is_writing_first_entry_ = false;
   bool is_dead_ = false;
   Membership announced_members_;
+  std::set<NodeId> callers_;
+  std::set<NodeId> removal_records_;  // It replays them at each start, because no log is compacted.
   std::map<NodeId, Link> links_;
   std::unique_ptr<server::Formation> formation_;
   std::unique_ptr<raft::Raft> raft_;

@@ -1,34 +1,21 @@
 #include "sim/formation/volumes_suite.h"
 
-#include <algorithm>
 #include <array>
-#include <functional>
 #include <optional>
-#include <set>
 #include <utility>
 
-#include "raft/describe.h"
-#include "sim/formation/world.h"
-#include "sim/run/runner.h"
+#include "sim/formation/scenario.h"
 
 namespace conclave::sim {
 namespace {
 
-class VolumesScenario {
+class VolumesScenario final : private FormationScenario {
  public:
-  explicit VolumesScenario(uint64_t seed) : world_(seed) {
-    shared_.has_sudden_deaths = false;
-    shared_.refuses_unknown_servers = true;
-    shared_.on_stopped_as_removed = [this](size_t machine) {
-      if (!removed_.contains(machine))
-        shared_.check.violate(machine_name(machine) + " is a member, but has stopped as removed");
-    };
-  }
+  explicit VolumesScenario(uint64_t seed) : FormationScenario(seed) {}
 
   RunResult run(Duration time) {
-    const Instant began = shared_.now;
     found_cluster();
-    while (shared_.now - began < time && stall_.empty() && shared_.check.violation().empty()) {
+    while (goes_on(time)) {
       if (shared_.random.chance(1, 4)) {
         remove_and_add_again();
       } else if (shared_.random.chance(1, 3)) {
@@ -38,17 +25,7 @@ class VolumesScenario {
       }
     }
     if (stall_.empty()) stall_ = world_.demand_progress_of_majority();
-    RunResult result{
-        .message = shared_.check.violation(), .simulated_time = shared_.now - began, .counts = shared_.counts};
-    if (!result.message.empty()) {
-      result.verdict = Verdict::kSafety;
-    } else if (!stall_.empty()) {
-      result.verdict = Verdict::kLiveness;
-      result.message = stall_;
-    }
-    result.operations_attempted = result.operations_acknowledged = shared_.check.tokens_given();
-    result.digest = shared_.random.next() ^ shared_.check.tokens_given();
-    return result;
+    return result();
   }
 
  private:
@@ -58,7 +35,7 @@ class VolumesScenario {
       world_.machine(machine).command = {.join = {0, 1}};
       world_.start(machine);
     }
-    world_.machine(0).process->formation().init(shared_.now, kNever, [](const server::Bootstrap::Outcome&) {});
+    init(0);
     if (wait_until("the founders have a leader", [this] { return is_whole(2); })) add(2);
   }
 
@@ -67,7 +44,6 @@ class VolumesScenario {
     world_.machine(machine).directory = {};
     world_.machine(machine).command = {.join = {0, 1, 2}, .cluster = world_.leader()->directory().cluster};
     world_.leader()->add_member(machine);
-    removed_.erase(machine);
     world_.start(machine);
     // It may stand still in the middle of the old log, where it is removed.
     pause(std::chrono::milliseconds(500));
@@ -79,7 +55,6 @@ class VolumesScenario {
 
   bool remove(size_t machine) {
     const size_t members = world_.leader()->raft()->membership().members().size() - 1;
-    removed_.insert(machine);
     // Of two voters, each is needed for its own removal.
     if (members > 1 && machine != world_.leader()->machine() && shared_.random.coin()) world_.kill(machine);
     world_.leader()->remove_member(world_.machine(machine).directory.node);
@@ -156,40 +131,6 @@ class VolumesScenario {
     wait_until("the cluster works after the fault",
                [&] { return is_whole(3) && world_.leader()->state().revision > revision; });
   }
-
-  bool is_whole(size_t members) {
-    if (world_.leader() == nullptr) return false;
-    const raft::Raft& raft = *world_.leader()->raft();
-    const Membership& membership = raft.membership();
-    if (membership.members().size() != members || membership.is_joint() || raft.commit() != raft.log().last_index())
-      return false;
-    return std::ranges::all_of(raft.peers(), [&](const raft::Peer& peer) {
-      return !membership.contains(peer.id) || (membership.is_voter(peer.id, peer.incarnation) && peer.identity_proven &&
-                                               !peer.link_broken && peer.match == raft.commit());
-    });
-  }
-
-  void pause(Duration most) { world_.run_for(shared_.random.between(Duration::zero(), most)); }
-
-  bool wait_until(std::string_view what, const std::function<bool()>& condition) {
-    for (int second = 0; second < 60 && shared_.check.violation().empty(); ++second) {
-      world_.run_for(std::chrono::seconds(1));
-      if (condition()) return true;
-    }
-    stall_ = fmt::format("not within a minute: {}", what);
-    for (size_t machine = 0; machine < kFormationMachines; ++machine) {
-      const FormationProcess* const process = world_.machine(machine).process.get();
-      const raft::Raft* const raft = process == nullptr ? nullptr : process->raft();
-      stall_ += fmt::format("; {}: {}", machine_name(machine),
-                            raft == nullptr ? "no replica" : raft::describe(raft->status()));
-    }
-    return false;
-  }
-
-  FormationWorld world_;
-  FormationProcess::Surroundings& shared_ = world_.surroundings();
-  std::set<size_t> removed_;
-  std::string stall_;
 };
 
 RunResult run_volumes(RunContext& context) {

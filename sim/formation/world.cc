@@ -14,14 +14,6 @@ constexpr Duration kBackoffMax = milliseconds(1000);
 constexpr Duration kRefusedBackoff = milliseconds(5000);
 constexpr Duration kGreetingPollInterval = kBackoffMax / 2;
 
-bool is_member_with_leader(const raft::Raft* raft, NodeId self) {
-  return raft != nullptr && raft->membership().contains(self) && raft->membership().contains(raft->leader());
-}
-
-bool has_member_on(const raft::Raft& raft, size_t machine) {
-  return raft.membership().contains(id_by_name(machine)) || raft.membership().contains(id_by_address(machine));
-}
-
 }  // namespace
 
 void FormationWorld::start(size_t machine) {
@@ -38,7 +30,7 @@ FormationProcess* FormationWorld::leader() {
   FormationProcess* best = nullptr;
   for (Machine& machine : machines_) {
     const raft::Raft* raft = machine.process == nullptr ? nullptr : machine.process->raft();
-    if (raft == nullptr || raft->role() != raft::Role::kLeader) continue;
+    if (raft == nullptr || raft->role() != raft::Role::kLeader || machine.is_image) continue;
     if (best == nullptr || raft->membership().members().size() > best->raft()->membership().members().size()) {
       best = machine.process.get();
     }
@@ -75,19 +67,22 @@ FormationProcess* FormationWorld::reachable(size_t from, size_t to) {
   return is_cut || process == nullptr || process->is_dead() ? nullptr : process;
 }
 
-bool FormationWorld::is_unknown_to(FormationProcess& receiver, const FormationProcess& sender) const {
-  return surroundings_.refuses_unknown_servers && !receiver.links().contains(sender.directory().node);
-}
-
 void FormationWorld::step() {
   surroundings_.now += kStep;
-  for (size_t index = 0; index < kFormationMachines; ++index) {
+  for (size_t index = 0; index < surroundings_.machines; ++index) {
     std::unique_ptr<FormationProcess>& process = machines_.at(index).process;
-    if (process != nullptr && process->is_dead()) process.reset();
-    for (size_t other = 0; other < kFormationMachines; ++other) check_claim(other, index);
+    if (process != nullptr && process->is_dead()) {
+      Machine& machine = machines_.at(index);
+      const BootNumber boot_to_exceed = process->boot_to_exceed();
+      process.reset();
+      if (boot_to_exceed != BootNumber())
+        process = std::make_unique<FormationProcess>(surroundings_, index, machine.directory, machine.command,
+                                                     boot_to_exceed);
+    }
+    for (size_t other = 0; other < surroundings_.machines; ++other) check_claim(other, index);
     if (process == nullptr) continue;
     // An incoming link ends with its sender's.
-    for (size_t other = 0; other < kFormationMachines; ++other) {
+    for (size_t other = 0; other < surroundings_.machines; ++other) {
       NodeId& id = incoming_ids_.at(index).at(other);
       FormationProcess* const sender = reachable(index, other);
       const bool is_open = sender != nullptr && std::ranges::any_of(sender->links(), [&](const auto& link) {
@@ -99,7 +94,7 @@ void FormationWorld::step() {
     process->tick();
     check_restore(index, was_prepared && process->raft() != nullptr && !process->is_dead());
     const bool leads = process->raft() != nullptr && process->raft()->role() == raft::Role::kLeader;
-    if (leads && surroundings_.random.chance(1, 10)) process->propose(++last_command_);
+    if (leads && !machines_.at(index).is_image && surroundings_.random.chance(1, 10)) process->propose(++last_command_);
     for (auto& [id, link] : process->links()) serve_link(index, id, link);
   }
 }
@@ -107,8 +102,8 @@ void FormationWorld::step() {
 void FormationWorld::serve_link(size_t from, NodeId to, FormationProcess::Link& link) {
   FormationProcess& sender = *machines_.at(from).process;
   FormationProcess* const receiver = reachable(from, link.machine);
-  if (link.connected_boot &&
-      (receiver == nullptr || receiver->link_boot() != *link.connected_boot || is_unknown_to(*receiver, sender))) {
+  if (link.connected_boot && (receiver == nullptr || receiver->link_boot() != *link.connected_boot ||
+                              !receiver->admits(sender.directory().node))) {
     link = {.machine = link.machine, .next_dial_at = surroundings_.now + kStep};
     sender.on_link_broken(to);
   }
@@ -120,14 +115,13 @@ void FormationWorld::serve_link(size_t from, NodeId to, FormationProcess::Link& 
     }
     link.refused_until = {};
     link.next_dial_at = surroundings_.now + surroundings_.random.between(kBackoffMax / 2, kBackoffMax - kStep);
-    if (receiver == nullptr) return;
+    if (receiver == nullptr || machines_.at(link.machine).is_port_closed) return;
     dial(sender, to, link);
     if (!link.connected_boot) return;
     incoming_ids_.at(link.machine).at(from) = sender.directory().node;
   }
   // Like server::PeerNetwork, which tells a server without a leader where the members are.
-  if (is_member_with_leader(sender.raft(), sender.directory().node) &&
-      !is_member_with_leader(receiver->raft(), receiver->directory().node)) {
+  if (sender.is_member_with_leader() && !receiver->is_member_with_leader()) {
     receiver->on_members_announced(sender.raft()->membership());
   }
   // Frames stay in order, but some wait for a later step.
@@ -143,6 +137,7 @@ void FormationWorld::dial(FormationProcess& sender, NodeId to, FormationProcess:
   const ClusterId cluster = sender.directory().cluster;
   const NodeId from = sender.directory().node;
   std::string greeting = sender.formation().greeting(to);
+  if (receiver.directory().cluster == cluster) receiver.on_call(from);
   if (receiver.directory().cluster != cluster || receiver.directory().node != to) {
     if (greeting.empty()) {
       link.refused_until = surroundings_.now + kRefusedBackoff;
@@ -150,21 +145,27 @@ void FormationWorld::dial(FormationProcess& sender, NodeId to, FormationProcess:
     } else {
       receiver.formation().on_refused_greeting(surroundings_.now, from, cluster, to, greeting);
     }
-    if (!is_member_with_leader(receiver.raft(), receiver.directory().node)) return;
-    if (has_member_on(*receiver.raft(), sender.machine())) {
+    if (!receiver.is_member_with_leader()) return;
+    if (has_member_on(receiver.raft()->membership(), sender.machine())) {
       sender.formation().on_refused_as_member(surroundings_.now, receiver.directory().cluster);
     } else {
       sender.formation().on_refused_as_stranger(surroundings_.now);
     }
     return;
   }
-  if (is_unknown_to(receiver, sender)) {
+  if (!receiver.admits(from)) {
     using enum server::RemovalVerdict::Refuser;
     if (receiver.raft() == nullptr) ++surroundings_.counts["refusals by empty servers"];
     if (!greeting.empty()) receiver.formation().on_refused_greeting(surroundings_.now, from, cluster, to, greeting);
-    const bool has_leader = is_member_with_leader(receiver.raft(), to);
-    return sender.formation().on_refused_as_unknown(surroundings_.now, to,
-                                                    has_leader ? kMemberWithLeader : kWithoutLeader);
+    const auto refuser = receiver.has_record_of_removal(from) ? kWithRecord
+                         : receiver.is_member_with_leader()   ? kMemberWithLeader
+                                                              : kWithoutLeader;
+    return sender.formation().on_refused_as_unknown(surroundings_.now, to, refuser,
+                                                    receiver.formation().generation().record().number);
+  }
+  if (machines_.at(sender.machine()).is_image && !machines_.at(link.machine).is_image) {
+    surroundings_.check.violate(fmt::format("{} has accepted a link from an image of the removed {}",
+                                            machine_name(link.machine), machine_name(sender.machine())));
   }
   link.connected_boot = receiver.link_boot();
   if (!greeting.empty()) link.frames.push_front({.bytes = std::move(greeting)});
@@ -177,11 +178,11 @@ void FormationWorld::dial(FormationProcess& sender, NodeId to, FormationProcess:
 
 void FormationWorld::check_restore(size_t machine, bool has_just_begun) {
   const FormationProcess& restored = *machines_.at(machine).process;
-  for (size_t other = 0; other < kFormationMachines; ++other) {
+  for (size_t other = 0; other < surroundings_.machines; ++other) {
     const FormationProcess* const claimant = other == machine ? nullptr : reachable(machine, other);
     const bool is_claiming = claimant != nullptr && claimant->directory().cluster != restored.directory().cluster &&
-                             is_member_with_leader(claimant->raft(), claimant->directory().node) &&
-                             has_member_on(*claimant->raft(), machine);
+                             claimant->is_member_with_leader() &&
+                             has_member_on(claimant->raft()->membership(), machine);
     Instant& since = running_claims_since_.at(other).at(machine);
     since = is_claiming ? std::min(since, surroundings_.now) : kNever;
     if (!is_claiming) continue;
@@ -204,13 +205,16 @@ void FormationWorld::check_claim(size_t from, size_t to) {
   StandingClaim& claim = claims_.at(from).at(to);
   const FormationProcess* const claimant = machines_.at(from).process.get();
   const raft::Raft* const raft = claimant == nullptr || claimant->is_dead() ? nullptr : claimant->raft();
-  if (from == to || raft == nullptr || raft->term() <= Term(1) || !raft->membership().contains(id_by_name(to))) {
+  if (from == to || raft == nullptr || raft->term() <= Term(1) || !has_member_on(raft->membership(), to)) {
     claim = {};
     return;
   }
   const Instant now = surroundings_.now;
   const FormationProcess* const member = reachable(from, to);
-  const bool is_elsewhere = member != nullptr && member->directory().cluster != claimant->directory().cluster;
+  const bool is_elsewhere =
+      member != nullptr &&
+      (member->directory().cluster != claimant->directory().cluster ||
+       (member->raft() != nullptr && member->directory().generation.number != claimant->directory().generation.number));
   claim.reachable_since = is_elsewhere ? std::min(claim.reachable_since, now) : kNever;
   if (!is_elsewhere || now - claim.reachable_since < kBackoffMax + 10 * kStep) return;
   if (member->is_founding()) {

@@ -1,4 +1,4 @@
-// Three machines with their directories, processes and links, advanced in fixed steps. Links behave as those of
+// Machines with their directories, processes and links, advanced in fixed steps. Links behave as those of
 // net/peer/peer_links.h do: they refuse another cluster or id, deliver a greeting even then, and are dialled again
 // later. The world also checks rule 9 of docs/internals/safety.md, because only it knows who could have reached whom.
 #pragma once
@@ -17,6 +17,9 @@ class FormationWorld {
     StartCommand command;
     std::unique_ptr<FormationProcess> process;  // null while the server is down
     bool is_cut_off = false;
+    bool is_port_closed = false;  // It can dial the others, but they cannot dial it.
+    // Its directory is from before its removal. No client writes to it, and no member may accept its link.
+    bool is_image = false;
   };
 
   explicit FormationWorld(uint64_t seed) : surroundings_{.random = Random(seed)} {}
@@ -46,14 +49,13 @@ class FormationWorld {
   void check_restore(size_t machine, bool has_just_begun);
   void check_claim(size_t from, size_t to);
   [[nodiscard]] FormationProcess* reachable(size_t from, size_t to);
-  [[nodiscard]] bool is_unknown_to(FormationProcess& receiver, const FormationProcess& sender) const;
 
   FormationProcess::Surroundings surroundings_;
-  std::array<Machine, kFormationMachines> machines_;
-  std::array<std::array<StandingClaim, kFormationMachines>, kFormationMachines> claims_;
-  std::array<std::array<NodeId, kFormationMachines>, kFormationMachines> incoming_ids_;  // by receiver and sender
+  std::array<Machine, kFormationMachinesMax> machines_;
+  std::array<std::array<StandingClaim, kFormationMachinesMax>, kFormationMachinesMax> claims_;
+  std::array<std::array<NodeId, kFormationMachinesMax>, kFormationMachinesMax> incoming_ids_;  // by receiver and sender
   // Since when each server has been in reach of another, with a leader and with that one as a member.
-  std::array<std::array<Instant, kFormationMachines>, kFormationMachines> running_claims_since_{};
+  std::array<std::array<Instant, kFormationMachinesMax>, kFormationMachinesMax> running_claims_since_{};
   uint64_t last_command_ = 0;
 };
 

@@ -213,6 +213,7 @@ void NodeServer::start_replica(node::RecoveredReplica found) {
   options.raft.group = node::kRaftGroup;
   options.raft.self = member_id_of(node_);
   options.raft.boot = boot_;
+  options.records_removals = knobs_.membership_per_thousand == 0;
   if (world_.now() < Scheduler::kStartTime + knobs_.rolling_upgrade_after && !knobs_.is_spare[node_])
     options.feature_level_max = kFeatureLevelMin;
   if (check_.is_before_upgrade_of_all()) options.feature_level_max = kFeatureLevelMin - 1;

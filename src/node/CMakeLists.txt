@@ -5,7 +5,7 @@ conclave_library(conclave_node
           membership/preferred_leader.cc common/member_status.cc common/raft_driver.cc requests/read_queue.cc replica.cc common/replica_context.cc common/snapshotter.cc storage/state_loader.cc storage/storage.cc
           requests/write_queue.cc common/write_window.cc leases/retire_sessions.cc leases/replaced_leases.cc
           membership/member_health.cc membership/membership_controller.cc membership/upkeep_record.cc health/wall_clocks.cc
-          membership/permits.cc membership/quorum_rule.cc membership/restart_exchange.cc repair_evidence.cc common/disk_budget.cc storage/snapshot_worker_space.cc
+          membership/permits.cc membership/removals.cc membership/quorum_rule.cc membership/restart_exchange.cc repair_evidence.cc common/disk_budget.cc storage/snapshot_worker_space.cc
   DEPENDS conclave_base conclave_env conclave_raft conclave_wal conclave_keyspace conclave_coordination)
 conclave_test(node_test
   SOURCES common/backlog_test.cc settings/cluster_settings_test.cc health/digest_comparison_test.cc membership/leadership_policy_test.cc common/lease_clock_test.cc

@@ -6,6 +6,8 @@
 #include <utility>
 #include <vector>
 
+#include "node/membership/removals.h"
+
 namespace conclave::node {
 
 Applier::Applier(ReplicaContext& context, RaftDriver& driver, AppliedState& state, ClusterSettings& settings,
@@ -42,6 +44,10 @@ void Applier::apply_committed(Instant now) {
       // The indexes follow every change, so an entry counts once for each.
       cost += std::max<size_t>(
           1, state_.keyspace().store().events_end() - events_before + state_.keyspace().effects().records.size());
+    } else if (entry.type == EntryType::kConfiguration && options_.records_removals) {
+      apply_configuration(state_.keyspace(), entry, raft_.membership_at(state_.applied()),
+                          raft_.membership_at(entry.index));
+      ++cost;
     } else {
       state_.keyspace().skip(entry.index);
       ++cost;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <variant>
 
+#include "base/boot_number.h"
 #include "coordination/common/command_builder.h"
 #include "keyspace/commands/command.h"
 #include "node/common/frame.h"
@@ -30,6 +31,11 @@ RepairEvidence::Reaction RepairEvidence::on_frame(Instant now, NodeId from, Byte
   const raft::Header& header = decoded->message().header;
   const auto* append = std::get_if<raft::AppendRequest>(&decoded->message().body);
   if (append == nullptr || header.to != self_) return {};
+  BootNumber known = header.receiver_boot;
+  for (const DurableWatermark& watermark : append->durable_watermarks.view()) {
+    if (watermark.node == self_) known = std::max(known, watermark.boot);
+  }
+  if (outranks(known, boot_)) return {.boot_to_exceed = known};
   if (header.term != leader.term || header.boot != leader.boot)
     leader = {.term = header.term, .boot = header.boot, .commit = append->commit};
   Reaction reaction{.is_proven = append->commit > leader.commit && append->commit > append->prev.index};

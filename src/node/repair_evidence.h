@@ -25,12 +25,14 @@ inline constexpr Duration kRepairDelay = std::chrono::seconds(5);
 class RepairEvidence {
  public:
   // No replica may run under `boot` from now on, because it would take the empty commands for its own. Frames before
-  // `begins_at` are ignored.
+  // `begins_at` are ignored. The replica will have a higher number.
   RepairEvidence(Instant begins_at, NodeId self, BootNumber boot) : self_(self), boot_(boot), begins_at_(begins_at) {}
 
   struct Reaction {
     bool is_proven = false;
     std::string reply;  // a frame for the sender, on Lane::kForward, or nothing
+    // If this is set, an earlier boot had this number, which is above `boot`. The server must start again above it.
+    BootNumber boot_to_exceed;
   };
   // A proof holds for the cluster and generation of `from`.
   [[nodiscard]] Reaction on_frame(Instant now, NodeId from, ByteView frame);

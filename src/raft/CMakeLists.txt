@@ -8,7 +8,7 @@ conclave_library(conclave_raft_testing
   DEPENDS conclave_raft)
 set_target_properties(conclave_raft_testing PROPERTIES EXCLUDE_FROM_ALL TRUE)
 conclave_test(raft_test CPU_BOUND
-  SOURCES chaos_test.cc dissertation_test.cc hostile_test.cc log_test.cc raft_test.cc
+  SOURCES boot_number_test.cc chaos_test.cc dissertation_test.cc hostile_test.cc log_test.cc raft_test.cc
     recovery_test.cc script_test.cc slowness_test.cc
   DEPENDS conclave_raft_testing)
 if(TARGET raft_test)

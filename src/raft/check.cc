@@ -58,7 +58,9 @@ class MessageChecker {
       return Refusal::kNumberOutOfRange;
     }
     const Peer* peer = raft_.peers_.find_peer(header_.from);
-    if (peer != nullptr && header_.boot < peer->boot) return Refusal::kStaleBoot;
+    const auto* const hello = std::get_if<Hello>(&body);
+    const bool asks_for_watermark = hello != nullptr && !hello->answer;
+    if (peer != nullptr && header_.boot < peer->boot && !asks_for_watermark) return Refusal::kStaleBoot;
     if (header_.receiver_boot.value() != 0 && header_.receiver_boot != raft_.options().boot &&
         std::visit(RequiresMatchingBoot{}, body)) {
       return Refusal::kStaleBoot;

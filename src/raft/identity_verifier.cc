@@ -5,6 +5,7 @@
 #include <tuple>
 #include <variant>
 
+#include "base/boot_number.h"
 #include "base/mark.h"
 #include "raft/raft.h"
 
@@ -14,6 +15,24 @@ namespace {
 // Returns true if the member is a voter in the old or the new half of its configuration.
 bool has_vote(const Member* member) {
   return member != nullptr && (member->role == MemberRole::kVoter || member->old_role == MemberRole::kVoter);
+}
+
+auto rank_of(const DurableWatermark& watermark) {
+  return std::tuple(watermark.incarnation, watermark.term, watermark.last);
+}
+
+// Returns how much the peer is known to have stored durably before this boot of it. If a higher boot number is known,
+// the result bears that one.
+DurableWatermark watermark_before(const Peer& peer, BootNumber boot) {
+  const BootNumber highest = std::max(peer.boot, peer.watermark.boot);
+  if (highest <= boot) return peer.watermark.boot < boot ? peer.watermark : peer.earlier_boot_watermark;
+  DurableWatermark known;
+  for (const DurableWatermark& each : {peer.watermark, peer.earlier_boot_watermark}) {
+    if (each.boot != boot && rank_of(each) > rank_of(known)) known = each;
+  }
+  known.node = peer.id;
+  known.boot = highest;
+  return known;
 }
 
 }  // namespace
@@ -48,10 +67,10 @@ void Raft::send_hellos() {
 
 void Raft::answer_hello(NodeId to, BootNumber boot) {
   Hello answer{.last = log_.last(), .answer = true};
-  // Tell the sender how much it is known to have stored durably before its current boot.
-  if (const Peer* peer = peers_.find_peer(to))
-    answer.watermark = peer->watermark.boot < boot ? peer->watermark : peer->earlier_boot_watermark;
+  if (const Peer* peer = peers_.find_peer(to)) answer.watermark = watermark_before(*peer, boot);
   send(to, answer);
+  // This need not be the highest boot that is known, and no other may take the answer for its own.
+  if (peers_.find_peer(to) != nullptr) context_.output->messages.back().message.header.receiver_boot = boot;
 }
 
 void Raft::handle(const Header& header, const Hello& hello) {
@@ -75,25 +94,57 @@ std::optional<DurableWatermark> Raft::watermark_of(NodeId member) const {
   const Peer* const peer = peers_.find_peer(member);
   if (peer == nullptr || peer->watermark.term == Term()) return std::nullopt;
   // A boot that has acknowledged nothing has a watermark without a position.
-  return std::max(peer->watermark, peer->earlier_boot_watermark, [](const auto& a, const auto& b) {
-    return std::tie(a.incarnation, a.term, a.last) < std::tie(b.incarnation, b.term, b.last);
-  });
+  return std::max(peer->watermark, peer->earlier_boot_watermark,
+                  [](const auto& a, const auto& b) { return rank_of(a) < rank_of(b); });
 }
 
 bool Raft::is_rolled_back(const DurableWatermark& watermark) const {
-  return watermark.node == options_.self && watermark.boot < options_.boot &&
+  return watermark.node == options_.self && watermark.boot != options_.boot &&
          vote_.incarnation == recovered_incarnation_ &&
          std::tie(watermark.incarnation, watermark.term, watermark.last) >
              std::tie(recovered_incarnation_, recovered_term_, recovered_last_position_);
 }
 
 void Raft::on(const WatermarkReported& input) {
+  if (input.watermark.node == options_.self && outranks(input.watermark.boot, options_.boot))
+    return give_up_boot(input.watermark.boot, is_rolled_back(input.watermark));
   if (!is_rolled_back(input.watermark)) return;
   // The data directory is older than data that this server has acknowledged (docs/internals/faults.md, D13).
   REACHED(rolled_back_detected);
   take_new_identity(StateCertainty::kRolledBack);
   // Without a leader it would send nothing more, and the others would go on counting it as a voter.
   for (const Peer& each : peers_) send(each.id, Hello{.last = log_.last()});
+}
+
+bool Raft::check_own_boot(const Message& message) {
+  const Header& header = message.header;
+  if (const auto* const append = std::get_if<AppendRequest>(&message.body)) {
+    for (const DurableWatermark& watermark : append->durable_watermarks.view()) {
+      if (watermark.node == options_.self && watermark.boot > options_.boot) on(WatermarkReported{watermark});
+    }
+  }
+  if (!outranks(header.receiver_boot, options_.boot)) return boot_to_exceed_ == BootNumber();
+  if (identity_proven_ && vote_.incarnation == recovered_incarnation_) {
+    // The disk may have passed the sender's watermark by now, so the next boot could not see a rollback.
+    send(header.from, Hello{.last = log_.last()});
+  } else {
+    give_up_boot(header.receiver_boot, /*has_lost_state=*/false);
+  }
+  return false;
+}
+
+void Raft::give_up_boot(BootNumber higher, bool has_lost_state) {
+  REACHED(boot_number_too_low);
+  boot_to_exceed_ = std::max(boot_to_exceed_, higher);
+  if (has_lost_state) {
+    // The present number may be that of an earlier incarnation.
+    boot_to_exceed_ = far_above(boot_to_exceed_, context_.random.next());
+    certainty_ = StateCertainty::kRolledBack;
+    state_.set_incarnation(Incarnation(boot_to_exceed_.value()));
+  }
+  identity_proven_ = false;
+  hello_deadline_ = kNever;
+  become_follower(vote_.term, NodeId());
 }
 
 bool Raft::admit_while_unproven(const Message& message) {
@@ -123,7 +174,7 @@ bool Raft::admit_while_unproven(const Message& message) {
 }
 
 void Raft::check_identity_proven() {
-  if (identity_proven_) return;
+  if (identity_proven_ || boot_to_exceed_ != BootNumber()) return;
   // A sole voter has nobody to ask. But the cluster may have grown since its disk was saved, and will then call it.
   if (is_sole_voter()) late_hellos_due_at_ = std::min(late_hellos_due_at_, context_.now + options_.sole_voter_wait);
   // An identity created in this boot cannot have lost anything.

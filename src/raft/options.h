@@ -12,7 +12,8 @@ namespace conclave::raft {
 struct Options {
   GroupId group;
   NodeId self;
-  // Increases with every start of the process. Messages from an earlier boot are ignored.
+  // Must never repeat, and should increase with every start, because peers ignore messages with a lower number than the
+  // highest that they know. If it has not, Raft::boot_to_exceed() says so.
   BootNumber boot;
   // Seeds the randomized timeouts. It must differ between servers to avoid split votes.
   uint64_t seed = 0;

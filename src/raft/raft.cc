@@ -110,6 +110,9 @@ void Raft::dispatch(const Input& input) {
 
 void Raft::on(const Start&) {
   started_ = true;
+  // The log has outlived the file that counts the boots.
+  if (recovered_incarnation_.value() > options_.boot.value())
+    return give_up_boot(BootNumber(recovered_incarnation_.value()), certainty_ != StateCertainty::kCertain);
   replace_identity_if_uncertain();
   start_election_timer();
   check_identity_proven();
@@ -136,7 +139,12 @@ void Raft::on(const Receive& input) {
     return;
   }
   const Header& header = message.header;
+  if (boot_to_exceed_ != BootNumber()) return;
+  // Only a Hello gets here with a low boot number. It is either late, or its sender needs to learn of the higher one.
+  if (const Peer* peer = peers_.find_peer(header.from); peer != nullptr && header.boot < peer->boot)
+    return answer_hello(header.from, header.boot);
   if (peers_.record_sender(header)) on_peer_restarted(header);
+  if (!check_own_boot(message)) return;
   if (!identity_proven_ && !admit_while_unproven(message)) return;
   std::visit([&](const auto& body) { handle(header, body); }, message.body);
 }

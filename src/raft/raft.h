@@ -89,6 +89,9 @@ class Raft {
   // Returns true if the watermark proves that this server started from a disk older than what it had acknowledged, and
   // the server still has that identity.
   [[nodiscard]] bool is_rolled_back(const DurableWatermark& watermark) const;
+  // Returns zero, or a number that the next boot must exceed, because a peer knows a higher one than the present. This
+  // replica then takes no further part, and the driver must start a new one.
+  [[nodiscard]] BootNumber boot_to_exceed() const { return state_.is_vote_durable() ? boot_to_exceed_ : BootNumber(); }
   // Returns true if this server is the leader and a peer is able to take over.
   [[nodiscard]] bool can_transfer() const { return role_ == Role::kLeader && best_transferee() != nullptr; }
   // Returns the time until which the leader may serve reads on its clock lease (dissertation 6.4.1), or Instant::min()
@@ -137,6 +140,9 @@ class Raft {
   void answer_hello(NodeId to, BootNumber boot);
   void handle(const Header& header, const Hello& hello);
   void on(const WatermarkReported& input);
+  // Returns false if the message shows that an earlier boot of this server had a higher number.
+  [[nodiscard]] bool check_own_boot(const Message& message);
+  void give_up_boot(BootNumber higher, bool has_lost_state);
   // Takes what a message shows about this unproven server. Returns false if the message must not be acted on yet.
   [[nodiscard]] bool admit_while_unproven(const Message& message);
   // Marks the identity as proven if it is new, or if the other voters have replied to Hello or have had time to.
@@ -351,7 +357,8 @@ class Raft {
   bool identity_proven_ = false;
   Instant hello_deadline_ = kNever;
   Instant late_hellos_due_at_ = kNever;  // set once a voter has been heard, or at once if there is no other
-  NodeId ignored_leader_;                // its term was newer, and this server was not yet proven
+  BootNumber boot_to_exceed_;
+  NodeId ignored_leader_;  // its term was newer, and this server was not yet proven
 
   // Elections.
   Role role_ = Role::kFollower;

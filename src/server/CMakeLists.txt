@@ -7,7 +7,7 @@ add_custom_command(OUTPUT ${console_source} DEPENDS ports/embed_console.cmake ${
 
 # It has no IO, so that the simulator can run it too.
 conclave_library(conclave_formation
-  SOURCES formation/advice.cc formation/bootstrap.cc formation/first_revision.cc formation/formation.cc formation/generation.cc
+  SOURCES formation/admission.cc formation/advice.cc formation/bootstrap.cc formation/first_revision.cc formation/formation.cc formation/generation.cc
     formation/presence.cc formation/removal.cc formation/restore_agreement.cc
   DEPENDS conclave_base)
 

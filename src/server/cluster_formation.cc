@@ -35,6 +35,7 @@ ClusterFormation::ClusterFormation(Dependencies dependencies, const DirectoryCon
       start_replica_(std::move(dependencies.start_replica)),
       with_client_port_(std::move(dependencies.with_client_port)),
       stop_removed_(std::move(dependencies.stop_removed)),
+      start_again_above_(std::move(dependencies.start_again_above)),
       requested_identity_(std::move(dependencies.requested_identity)),
       recovered_replica_(storage_.take_recovered()),
       is_prepared_with_peers_(directory.voters.size() > 1),
@@ -90,7 +91,8 @@ void ClusterFormation::log_wait() {
   const Advice advice = advice_for(wait, options_.name);
   const bool needs_operator = wait == StartupWait::kAgreeingClocks || wait == StartupWait::kEmptyDirectory ||
                               wait == StartupWait::kSecondCluster || wait == StartupWait::kOtherClusterFlag ||
-                              wait == StartupWait::kOldClusterStop || wait == StartupWait::kReadableData;
+                              wait == StartupWait::kOldClusterStop || wait == StartupWait::kReadableData ||
+                              wait == StartupWait::kOpenPeerPort;
   LogFields fields = {{"cluster", fmt::format("{:016x}", identity_.cluster.value())}};
   if (!doubt.empty()) fields.push_back({"error", doubt});
   (needs_operator ? log_error : log_info)(advice.event, fmt::format("{}. {}", advice.problem, advice.remedy), fields);
@@ -152,6 +154,7 @@ void ClusterFormation::on_replica_frame(NodeId from, ByteView frame) {
   if (!repair_evidence_)
     repair_evidence_.emplace(core_.doubt() ? now + node::kRepairDelay : now, identity_.node, identity_.boot.prev());
   node::RepairEvidence::Reaction reaction = repair_evidence_->on_frame(now, from, frame);
+  if (reaction.boot_to_exceed != BootNumber()) return start_again_above_(reaction.boot_to_exceed);
   if (reaction.is_proven) core_.on_repair_evidence(now, from);
   if (!reaction.reply.empty()) peers_.links().send(from, env::Lane::kForward, std::move(reaction.reply));
 }

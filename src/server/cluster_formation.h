@@ -33,6 +33,7 @@ class ClusterFormation final : private FormationHost {
     // Runs a step that may start the replica, at once or as soon as the client port is open.
     std::function<void(std::function<void()>)> with_client_port;
     std::function<void()> stop_removed;
+    std::function<void(BootNumber)> start_again_above;
     RequestedIdentity requested_identity;
   };
   // `directory` describes the data directory as it was opened.
@@ -104,6 +105,7 @@ class ClusterFormation final : private FormationHost {
   const StartReplica start_replica_;
   const std::function<void(std::function<void()>)> with_client_port_;
   const std::function<void()> stop_removed_;
+  const std::function<void(BootNumber)> start_again_above_;
   const RequestedIdentity requested_identity_;
   const Identity& identity_ = storage_.identity();
 

@@ -87,11 +87,12 @@ class ServerProcess final : public Server,
   ServerProcess(ServerOptions options, StartupPlan plan)
       : options_(std::move(options)), plan_(std::move(plan)), loop_(clock_) {}
 
-  Status open();
+  Status open(BootNumber boot_to_exceed);
   [[nodiscard]] ReadyInfo info() const override;
   void run() override;
   void stop() override;
   [[nodiscard]] bool was_started_after_removal() const override { return was_removed_before_; }
+  [[nodiscard]] BootNumber boot_to_exceed() const override { return boot_to_exceed_; }
   void reload(const ReloadableSettings& reload) override;
 
  private:
@@ -114,7 +115,7 @@ class ServerProcess final : public Server,
   size_t upload_room() override { return service_ != nullptr ? service_->upload_room() : SIZE_MAX; }
   size_t answer_room() override { return service_ != nullptr ? service_->answer_room() : SIZE_MAX; }
 
-  [[nodiscard]] Status open_data();
+  [[nodiscard]] Status open_data(BootNumber boot_to_exceed);
   [[nodiscard]] net::OnTlsRefused tls_refusal_logger(std::string_view port);
   [[nodiscard]] Status listen_for_peers();
   [[nodiscard]] Status listen_for_clients();
@@ -136,6 +137,7 @@ class ServerProcess final : public Server,
   [[nodiscard]] Instant next_deadline() const;
 
   void stop_removed();
+  void start_again_above(BootNumber boot);
   void check_peer_refusals();
   void repeat_access_check();
   void pass_access_check();
@@ -182,6 +184,7 @@ class ServerProcess final : public Server,
   NodeId replaced_leader_;  // set until it is heard again
   bool low_priority_work_posted_ = false;
   bool was_removed_before_ = false;
+  BootNumber boot_to_exceed_;
   std::atomic<int> stop_requests_{0};
 
   // The order matters: each part uses the ones above it, and is destroyed before them.
@@ -205,10 +208,10 @@ class ServerProcess final : public Server,
 
 // ---- Startup ----
 
-Status ServerProcess::open() {
+Status ServerProcess::open(BootNumber boot_to_exceed) {
   RETURN_IF_ERROR(tls_.open());
   ASSIGN_OR_RETURN(const PortReservations reservations, reserve_ports(loop_, options_, plan_));
-  RETURN_IF_ERROR(open_data());
+  RETURN_IF_ERROR(open_data(boot_to_exceed));
   RETURN_IF_ERROR(listen_for_peers());
   loop_.add_turn_end_callback([this](Instant now) { end_turn(now); });
   loop_.set_deadline([this] { return next_deadline(); });
@@ -238,11 +241,12 @@ Status ServerProcess::open() {
   return {};
 }
 
-Status ServerProcess::open_data() {
+Status ServerProcess::open_data(BootNumber boot_to_exceed) {
   const RequestedIdentity claim = requested_identity(options_, plan_, random_);
   if (refuses_anonymous()) RETURN_IF_ERROR(check_no_clients_are_shut_out(options_.data));
   ASSIGN_OR_RETURN(DataDirectory data,
-                   open_data_directory(options_.data, clock_, claim, {.segment_bytes = options_.segment_bytes}));
+                   open_data_directory(options_.data, clock_, claim,
+                                       {.segment_bytes = options_.segment_bytes, .boot_to_exceed = boot_to_exceed}));
   is_access_check_deferred_ = plan_.anonymous_clients != AnonymousClients::kNone && is_access_check_deferred(data);
   had_empty_directory_ = !data.opened.replica;
   if (!is_access_check_deferred_) RETURN_IF_ERROR(record_access_check(data, /*has_passed=*/refuses_anonymous()));
@@ -262,6 +266,7 @@ Status ServerProcess::open_data() {
                                      .start_replica = std::bind_front(&ServerProcess::start_replica, this),
                                      .with_client_port = std::bind_front(&ServerProcess::with_client_port, this),
                                      .stop_removed = std::bind_front(&ServerProcess::stop_removed, this),
+                                     .start_again_above = std::bind_front(&ServerProcess::start_again_above, this),
                                      .requested_identity = claim},
       contents);
   return {};
@@ -429,6 +434,20 @@ void ServerProcess::stop_removed() {
   was_removed_before_ = identity().removed;
   storage_->mark_removed(true);
   if (stop_requests_ == 0) stop();
+}
+
+void ServerProcess::start_again_above(BootNumber boot) {
+  if (boot_to_exceed_ != BootNumber()) return;
+  boot_to_exceed_ = boot;
+  log_warning("boot_number_raised",
+              "the other servers know a higher boot number of this one, because a clock was wrong at this start or an "
+              "earlier one; starting again with a higher number");
+  // It may not have a client port yet.
+  with_client_port([this] {
+    ports_.drain();
+    ports_.hang_up();
+    stop_when_disconnected(loop_.now() + kDisconnectTimeout);
+  });
 }
 
 void ServerProcess::check_peer_refusals() {
@@ -621,6 +640,7 @@ void ServerProcess::end_turn(Instant now) {
     replica_->tick(now);
     replica_->flush(now);
     const raft::Raft& raft = replica_->raft();
+    if (raft.boot_to_exceed() != BootNumber()) start_again_above(raft.boot_to_exceed());
     peers_->sync_with_membership(raft.membership(), raft.leader(), service_->member_records_version());
     if (raft.leader().is_set() && raft.leader() != last_leader_) {
       replaced_leader_ = last_leader_ == identity().node ? NodeId() : last_leader_;
@@ -676,7 +696,7 @@ void ServerProcess::on_frame(NodeId from, ByteView frame) {
     if (service_ != nullptr) service_->timeline().on_frame(from, frame);
   } else if (replica_ != nullptr) {
     replica_->on_frame(loop_.now(), from, frame);
-  } else {
+  } else if (boot_to_exceed_ == BootNumber()) {
     formation_->on_replica_frame(from, frame);
   }
 }
@@ -862,10 +882,10 @@ void ServerProcess::stop_when_disconnected(Instant deadline) {
 
 }  // namespace
 
-Result<std::unique_ptr<Server>> Server::start(const ServerOptions& options) {
+Result<std::unique_ptr<Server>> Server::start(const ServerOptions& options, BootNumber boot_to_exceed) {
   ASSIGN_OR_RETURN(StartupPlan plan, make_startup_plan(options));
   auto server = std::make_unique<ServerProcess>(options, std::move(plan));
-  const Status opened = server->open();
+  const Status opened = server->open(boot_to_exceed);
   // The lines logged so far may explain the failure.
   if (!opened) log_flush();
   RETURN_IF_ERROR(opened);

@@ -35,13 +35,17 @@ class Server {
  public:
   // Recovers the data directory and opens the ports. Fails with kInvalidArgument or the errors of
   // open_data_directory(). kNotFound means that a listen address did not resolve, and nothing was written.
-  [[nodiscard]] static Result<std::unique_ptr<Server>> start(const ServerOptions& options);
+  [[nodiscard]] static Result<std::unique_ptr<Server>> start(const ServerOptions& options,
+                                                             BootNumber boot_to_exceed = {});
   virtual ~Server() = default;
   [[nodiscard]] virtual ReadyInfo info() const = 0;
   // Runs the server on the calling thread until stop() is called.
   virtual void run() = 0;
   // Returns whether run() has ended because the cluster confirmed a removal that an earlier run had recorded.
   [[nodiscard]] virtual bool was_started_after_removal() const = 0;
+  // Returns zero, unless run() has ended because peers know this boot number from an earlier run, and ignore the
+  // present one. The caller then destroys the server, and starts another with it.
+  [[nodiscard]] virtual BootNumber boot_to_exceed() const = 0;
   // The first call transfers leadership and finishes the requests in flight; a second call stops at once. Safe to call
   // from any thread.
   virtual void stop() = 0;

@@ -15,6 +15,7 @@
 #include "keyspace/commands/internal_command.h"
 #include "keyspace/common/wire.h"
 #include "net/tcp/address.h"
+#include "node/membership/removals.h"
 #include "node/settings/settings.h"
 
 namespace conclave::api {
@@ -318,7 +319,7 @@ class MemberAdditionCall : public MembershipCall {
 
   void on_state_read() override {
     const std::vector<etcdserverpb::Member> members = list_members(context());
-    skip_ids_of_moved_members(members);
+    skip_used_ids(members);
     const auto is_same = [this](const etcdserverpb::Member& member) {
       const bool has_name = !member_.name().empty() && member.name() == member_.name();
       return NodeId(member.id()) == id() || (has_name && NodeId(member.id()) != change_.replaced);
@@ -354,14 +355,16 @@ class MemberAdditionCall : public MembershipCall {
   }
 
  private:
-  // A member that moves keeps the id of its first address, so a later one at that address takes the next free id. Its
-  // server learns that from the members' greetings (server/formation/formation.h).
-  void skip_ids_of_moved_members(const std::vector<etcdserverpb::Member>& members) {
+  // A member that moves keeps the id of its first address, and that of a removed one is never used again. So a later
+  // one at that address takes the next free id. Its server learns that from the members' greetings
+  // (server/formation/formation.h).
+  void skip_used_ids(const std::vector<etcdserverpb::Member>& members) {
     const auto has_moved_with_id = [this](const etcdserverpb::Member& member) {
       return NodeId(member.id()) == id() && !member.peerurls().empty() &&
              address_of_url(member.peerurls(0)) != address_of_url(member_.peerurls(0));
     };
-    while (std::ranges::any_of(members, has_moved_with_id)) change_.id = NodeId(id().value() + 1);
+    while (std::ranges::any_of(members, has_moved_with_id) || node::is_recorded_as_removed(context().keyspace(), id()))
+      change_.id = NodeId(id().value() + 1);
     member_.set_id(id().value());
   }
 

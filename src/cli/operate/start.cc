@@ -6,6 +6,7 @@
 #include <ctime>
 #include <filesystem>
 #include <memory>
+#include <mutex>
 #include <thread>
 
 #include "cli/framework/commands.h"
@@ -168,19 +169,48 @@ class ConfigReloader {
   std::vector<Setting> settings_;  // the settings at startup
 };
 
+// The signal thread shares this, and holds the mutex while it uses the server.
+struct RunningServer {
+  std::mutex mutex;
+  std::unique_ptr<server::Server> server;  // null if a second start has failed
+  bool is_asked_to_stop = false;
+};
+
 // Handles SIGTERM, SIGINT and SIGHUP on a detached thread, which can do more than a signal handler may.
-void start_signal_thread(server::Server& server, const ConfigReloader& configuration, const sigset_t& signals) {
-  std::thread([&server, configuration, signals]() noexcept {
+void start_signal_thread(const std::shared_ptr<RunningServer>& running, const ConfigReloader& configuration,
+                         const sigset_t& signals) {
+  std::thread([running, configuration, signals]() noexcept {
     while (true) {
       int signal = 0;
       if (sigwait(&signals, &signal) != 0) continue;
+      const std::scoped_lock lock(running->mutex);
+      if (running->server == nullptr) return;
       if (signal == SIGHUP) {
-        configuration.reload(server);
+        configuration.reload(*running->server);
       } else {
-        server.stop();
+        running->is_asked_to_stop = true;
+        running->server->stop();
       }
     }
   }).detach();
+}
+
+// Runs the server until it stops for good.
+Outcome<> serve(RunningServer& running, const server::ServerOptions& options) {
+  while (true) {
+    running.server->run();
+    const std::scoped_lock lock(running.mutex);
+    if (running.server->was_started_after_removal()) return exit_with(kLocalIo);
+    const BootNumber boot_to_exceed = running.server->boot_to_exceed();
+    if (boot_to_exceed == BootNumber() || running.is_asked_to_stop) return {};
+    // Clients have been told the port, which the kernel may have chosen.
+    server::ServerOptions again = options;
+    again.client_listen.port = running.server->info().client.port;
+    running.server.reset();
+    auto server = server::Server::start(again, boot_to_exceed);
+    if (!server) return cannot_start(server.error());
+    running.server = std::move(*server);
+  }
 }
 
 Outcome<> run(const StartOptions& options, const ConfigReloader& configuration,
@@ -216,12 +246,10 @@ Outcome<> run(const StartOptions& options, const ConfigReloader& configuration,
              info.cluster.value());
   std::fflush(stdout);
   std::clearerr(stdout);  // The server keeps running even if stdout is broken.
-  start_signal_thread(**server, configuration, signals);
-  (*server)->run();
-  // Leak the server, because the signal thread still refers to it.
-  const server::Server* kept = server->release();
-  if (kept->was_started_after_removal()) return exit_with(kLocalIo);
-  return {};
+  const auto running = std::make_shared<RunningServer>();
+  running->server = std::move(*server);
+  start_signal_thread(running, configuration, signals);
+  return serve(*running, *wanted);
 }
 
 // Each option can also be set in the environment or the configuration file (cli/framework/config.h).

@@ -1,6 +1,7 @@
 #include "net/peer/peer_frame.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/crc32c.h"
 
@@ -37,6 +38,8 @@ std::string_view to_string(PeerVerdict verdict) {
       return "not a member";
     case PeerVerdict::kFeatures:
       return "no feature level in common";
+    case PeerVerdict::kRemoved:
+      return "removed";
   }
   return "?";
 }
@@ -51,7 +54,7 @@ std::string encode(const PeerHello& hello) {
   writer.fixed(static_cast<uint8_t>(hello.standing));
   writer.fixed(hello.cluster.value());
   writer.fixed(hello.member.value());
-  writer.fixed(hello.boot.value());
+  writer.fixed(hello.has_generation() ? hello.generation : hello.boot.value());
   writer.fixed(hello.receiver.value());
   writer.fixed(hello.features.lowest);
   writer.fixed(hello.features.highest);
@@ -79,8 +82,9 @@ Result<PeerHello> decode_peer_hello(ByteView bytes) {
   hello.receiver = NodeId(reader.fixed<uint64_t>());
   hello.features.lowest = reader.fixed<uint16_t>();
   hello.features.highest = reader.fixed<uint16_t>();
+  if (hello.has_generation()) hello.generation = std::exchange(hello.boot, BootNumber()).value();
   if (reader.fixed<uint32_t>() != checksum) return fail(ErrorCode::kMalformed, "hello with a wrong checksum");
-  if (kind < 1 || kind > 2 || verdict > static_cast<uint8_t>(PeerVerdict::kFeatures) ||
+  if (kind < 1 || kind > 2 || verdict > static_cast<uint8_t>(PeerVerdict::kRemoved) ||
       hello.standing > PeerStanding::kMember || (verdict == 0 && standing != 0) || (kind == 1 && verdict != 0) ||
       hello.features.lowest > hello.features.highest) {
     return fail(ErrorCode::kMalformed, "hello of kind {}, verdict {}", kind, verdict);

@@ -25,7 +25,10 @@ enum class PeerVerdict : uint8_t {
   kUntrusted = 6,      // with TLS: no certificate of the peers' CA, or one that does not name the member
   kUnknownMember = 7,  // not a member that the receiver knows
   kFeatures = 8,       // the two builds know no feature level in common
+  kRemoved = 9,        // the receiver has a record of the sender's removal
 };
+// A build that supports this feature level knows kRemoved, and tells its generation with that and kUnknownMember.
+inline constexpr uint16_t kPeerLevelOfRemovals = 13;
 [[nodiscard]] std::string_view to_string(PeerVerdict verdict);
 
 // The range of cluster feature levels (node/common/features.h) that a build supports.
@@ -54,6 +57,12 @@ struct PeerHello {
   NodeId receiver;  // the intended recipient
   FeatureRange features;
   PeerStanding standing = PeerStanding::kUnknown;  // used only in a refusal
+  uint64_t generation = 0;                         // takes the place of `boot` if has_generation()
+
+  [[nodiscard]] bool has_generation() const {
+    return (verdict == PeerVerdict::kUnknownMember || verdict == PeerVerdict::kRemoved) &&
+           features.highest >= kPeerLevelOfRemovals;
+  }
 };
 
 inline constexpr uint8_t kPeerVersion = 1;

@@ -262,7 +262,7 @@ size_t PeerReader::consume_hello_bytes(ByteView bytes) {
 void PeerReader::handle_hello(const PeerHello& hello) {
   const PeerVerdict verdict = links_.check_hello(hello, *this);
   const bool is_misaddressed = verdict == PeerVerdict::kWrongCluster || verdict == PeerVerdict::kWrongReceiver ||
-                               verdict == PeerVerdict::kUnknownMember;
+                               verdict == PeerVerdict::kUnknownMember || verdict == PeerVerdict::kRemoved;
   const bool tells_standing = is_misaddressed && links_.options().standing_of;
   const PeerStanding standing = tells_standing ? links_.options().standing_of(hello.member) : PeerStanding::kUnknown;
   if (!answer(verdict, hello.member, standing) || verdict != PeerVerdict::kAccepted) {
@@ -291,7 +291,8 @@ bool PeerReader::answer(PeerVerdict verdict, NodeId to, PeerStanding standing) {
                                               .boot = self.boot,
                                               .receiver = to,
                                               .features = self.features,
-                                              .standing = standing});
+                                              .standing = standing,
+                                              .generation = self.generation ? self.generation() : 0});
   const ByteView piece = answer;
   return socket_->write({&piece, 1}) == answer.size();
 }
@@ -305,12 +306,15 @@ PeerVerdict TcpPeerLinks::check_hello(const PeerHello& hello, PeerReader& reader
     REACHED(net_peer_features_apart);
     return PeerVerdict::kFeatures;
   }
-  if (const TlsSession* const tls = reader.tls(); tls != nullptr) {
-    PeerSender* const known = find(hello.member);
-    if (known == nullptr) {
-      REACHED(net_peer_stranger);
-      return PeerVerdict::kUnknownMember;
-    }
+  PeerSender* const known = find(hello.member);
+  const TlsSession* const tls = reader.tls();
+  if ((options_.is_known && !options_.is_known(hello.member)) || (tls != nullptr && known == nullptr)) {
+    REACHED(net_peer_stranger);
+    const bool is_removed = options_.is_removed && options_.is_removed(hello.member);
+    return is_removed && hello.features.highest >= kPeerLevelOfRemovals ? PeerVerdict::kRemoved
+                                                                        : PeerVerdict::kUnknownMember;
+  }
+  if (tls != nullptr) {
     if (!tls->identifies_member(known->address().name)) {
       REACHED(net_peer_impostor);
       count(impostor_link_counts_, hello.member);
@@ -318,21 +322,18 @@ PeerVerdict TcpPeerLinks::check_hello(const PeerHello& hello, PeerReader& reader
                          reader.remote());
       return PeerVerdict::kUntrusted;
     }
-  } else if (options_.is_known && !options_.is_known(hello.member)) {
-    REACHED(net_peer_stranger);
-    return PeerVerdict::kUnknownMember;
   }
-  if (PeerSender* const sender = find(hello.member); sender != nullptr && sender->contests(hello.boot)) {
-    return PeerVerdict::kStaleBoot;
-  }
+  if (known != nullptr && known->contests(hello.boot)) return PeerVerdict::kStaleBoot;
+  // A lost machine closes no link, and its replacement may have a lower number until it has learnt of the higher one.
+  const bool answers_at_its_address = known != nullptr && known->is_linked_to(hello.boot);
   for (const auto& other : readers_) {
     if (other.get() == &reader || other->is_closed() || other->from() != hello.member) continue;
-    if (other->boot() > hello.boot) return PeerVerdict::kStaleBoot;
-    // If the same process has reconnected, there is nothing to report. A higher boot number means that the old process
+    if (other->boot() > hello.boot && !answers_at_its_address) return PeerVerdict::kStaleBoot;
+    // If the same process has reconnected, there is nothing to report. Another boot number means that the old process
     // has died.
-    const bool is_newer = other->boot() < hello.boot;
+    const bool is_other_process = other->boot() != hello.boot;
     other->close();
-    if (is_newer) receiver_.on_link_broken(hello.member);
+    if (is_other_process) receiver_.on_link_broken(hello.member);
   }
   return PeerVerdict::kAccepted;
 }
@@ -391,7 +392,7 @@ void TcpPeerLinks::set_peers(std::vector<PeerAddress> peers) {
   // A removed server that was let in while there was no leader learns of its removal only by being refused.
   for (const auto& reader : readers_) {
     const NodeId from = reader->from();
-    if (!from.is_set() || find(from) != nullptr || find_removed_peer(from) != nullptr) continue;
+    if (!from.is_set() || find_removed_peer(from) != nullptr) continue;
     if (options_.is_known && !options_.is_known(from)) reader->close();
   }
 }

@@ -46,9 +46,12 @@ struct PeerLinksOptions {
   uint16_t port = 0;                      // 0 selects a free port
   std::vector<PeerAddress> peers;         // without this server
   std::shared_ptr<const TlsContext> tls;  // must have TlsRole::kPeer; null for plaintext
-  // Decides whether to accept a plaintext link from a server. If null, every server of the cluster is accepted. With
-  // TLS, only the peers given to set_peers() are accepted.
+  // Decides whether to accept a link from a server. If null, every server of the cluster is accepted. With TLS, it must
+  // also be among the peers given to set_peers().
   std::function<bool(NodeId)> is_known;
+  // These say more to a server that is not known, and may be null.
+  std::function<bool(NodeId)> is_removed;
+  std::function<uint64_t()> generation;
   // Called when an incoming link fails its TLS handshake, or only one side uses TLS. May be null.
   OnTlsRefused on_tls_refused;
   // Returns a frame to send right behind the hello, or an empty string. It reaches the peer even if that refuses the

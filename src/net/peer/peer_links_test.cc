@@ -412,6 +412,41 @@ TEST_F(PeerLinksTest, ANewerBootReplacesALinkAndAnOlderIsRefused) {
   EXPECT_TRUE(run_until([&] { return one.recorder.frames.size() == 2; }));
 }
 
+TEST_F(PeerLinksTest, ALowerBootReplacesADeadLinkIfItAnswersAtItsAddress) {
+  Machine& one = start(1);
+  RawPeer lost(loop, one.links->port());
+  lost.send(hello(2, 1, 9));
+  EXPECT_TRUE(run_until([&] { return lost.received().size() == kPeerHelloBytes; }));
+  start(2, 5);
+  configure_peers(1, {2});
+  configure_peers(2, {1});
+  EXPECT_TRUE(run_until([&] { return is_established(2, 1) && lost.is_closed(); }));
+}
+
+TEST_F(PeerLinksTest, ARemovedServerIsToldSoWithTheGenerationIfItsBuildKnowsThat) {
+  Machine& one = machines[1];
+  one.links = PeerLinks::listen(loop, one.recorder,
+                                {.cluster = kCluster,
+                                 .self = NodeId(1),
+                                 .boot = BootNumber(1),
+                                 .features = {.highest = kPeerLevelOfRemovals},
+                                 .is_known = [](NodeId) { return false; },
+                                 .is_removed = [](NodeId) { return true; },
+                                 .generation = [] { return uint64_t{42}; }})
+                  .value();
+  const auto answer_to = [&](uint16_t level) {
+    RawPeer peer(loop, one.links->port());
+    peer.send(encode(
+        PeerHello{.cluster = kCluster, .member = NodeId(2), .receiver = NodeId(1), .features = {.highest = level}}));
+    EXPECT_TRUE(run_until([&] { return peer.received().size() == kPeerHelloBytes; }));
+    return decode_peer_hello(peer.received()).value();
+  };
+  EXPECT_EQ(answer_to(kPeerLevelOfRemovals - 1).verdict, PeerVerdict::kUnknownMember);
+  const PeerHello answer = answer_to(kPeerLevelOfRemovals);
+  EXPECT_EQ(answer.verdict, PeerVerdict::kRemoved);
+  EXPECT_EQ(answer.generation, 42U);
+}
+
 TEST_F(PeerLinksTest, ANewerBootIsRefusedWhileTheOlderAnswersAtItsAddress) {
   Machine& one = start(1);
   start(2, 5);

@@ -120,7 +120,9 @@ void PeerSender::on_connect_timeout() {
   const bool is_connected = !socket_->remote().empty();
   connect_timeout_ = is_connected ? std::min(2 * connect_timeout_, kPeerHandshakeTimeoutMax) : kPeerConnectTimeout;
   link_state_.connect_error = is_resolving ? CloseReason::kNameNotFound : CloseReason::kUnreachable;
-  reconnect_after(next_backoff());
+  // While packets are dropped, the kernel asks again after a second. A pause on top of that would be longer than an
+  // empty server listens before it founds a cluster.
+  reconnect_after(is_connected || is_resolving ? next_backoff() : Duration::zero());
 }
 
 void PeerSender::on_connected() {

@@ -53,6 +53,7 @@ class PeerSender final : public TcpEvents {
   // A process with this boot number has connected under the peer's id. Returns true if it must be refused, because an
   // older process still answers at the peer's address or may do so. The newcomer then runs on a copy of the directory.
   [[nodiscard]] bool contests(BootNumber boot);
+  [[nodiscard]] bool is_linked_to(BootNumber boot) const { return phase_ == Phase::kEstablished && peer_boot_ == boot; }
 
   [[nodiscard]] const PeerAddress& address() const { return address_; }
   [[nodiscard]] PeerLinkState state() const;

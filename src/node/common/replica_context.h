@@ -112,6 +112,8 @@ struct ReplicaOptions {
   // The highest feature level that this build supports. Simulations lower it, and the floor with it, to play an old
   // one.
   uint64_t feature_level_max = kFeatureLevelMax;
+  // Simulations whose machines leave and return under one id switch this off on all servers (membership/removals.h).
+  bool records_removals = true;
   // Controls the leader's automatic compaction of history, which is on by default.
   keyspace::HistoryBudget::Options history;
   // A snapshot is taken when the log since the last snapshot exceeds both this size and a quarter of the state's size.

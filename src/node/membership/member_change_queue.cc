@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/mark.h"
 #include "node/membership/placement.h"
+#include "node/membership/removals.h"
 
 namespace conclave::node {
 
@@ -242,11 +243,13 @@ QuorumVerdict MemberChangeQueue::propose_membership(Instant now, PendingChange& 
 ChangeRefusal MemberChangeQueue::compute_target_membership(const MemberChange& change, Membership& target) const {
   target = raft_.membership();
   const Member* known = target.find(change.id);
+  // The caller may have chosen the id before its member was removed.
+  const bool is_id_taken = known != nullptr || is_recorded_as_removed(state_.keyspace(), change.id);
   const auto is_replica = [this](NodeId id) { return is_marked_as_replica(state_.keyspace(), id); };
   switch (change.kind) {
     case MemberChangeKind::kAddLearner:
     case MemberChangeKind::kAddPromotable: {
-      if (known != nullptr) return ChangeRefusal::kAlreadyMember;
+      if (is_id_taken) return ChangeRefusal::kAlreadyMember;
       const bool promotable = change.kind == MemberChangeKind::kAddPromotable;
       const bool has_learner = std::ranges::any_of(target.members(), [&](const Member& member) {
         return member.role == MemberRole::kLearner && !is_replica(member.id);
@@ -270,7 +273,7 @@ ChangeRefusal MemberChangeQueue::compute_target_membership(const MemberChange& c
       break;
     }
     case MemberChangeKind::kReplace:
-      if (known != nullptr) return ChangeRefusal::kAlreadyMember;
+      if (is_id_taken) return ChangeRefusal::kAlreadyMember;
       if (!target.contains(change.replaced)) return ChangeRefusal::kNotMember;
       target.remove(change.replaced);
       target.set({.id = change.id, .role = MemberRole::kPromotable});

@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include "node/membership/removals.h"
 #include "node/testing/group.h"
 
 namespace conclave::node {
@@ -38,6 +39,31 @@ TEST(ReplicaTest, AnyServerIsAskedToChangeTheMembership) {
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(promoted), "done");
   EXPECT_EQ(group.membership(leader), "1 2 3 5");
+}
+
+TEST(ReplicaTest, EveryServerRecordsARemovalAndTheIdIsNotUsedAgain) {
+  for (const uint64_t level : {kRemovalsFeatureLevel - 1, kRemovalsFeatureLevel}) {
+    ReplicaOptions options;
+    options.feature_level_max = level;
+    Group group(3, options);
+    const uint64_t leader = group.elect();
+    const uint64_t follower = leader == 1 ? 2 : 1;
+    const uint64_t leaving = 6 - leader - follower;
+    group.advance(seconds(3));
+    ASSERT_EQ(group.replica(leader).feature_level(), level);
+    group.change_members(leader, MemberChangeKind::kRemove, leaving);
+    group.advance(seconds(1));
+    const bool is_recorded = level == kRemovalsFeatureLevel;
+    for (const uint64_t id : {leader, follower}) {
+      EXPECT_EQ(is_recorded_as_removed(group.replica(id).keyspace(), NodeId(leaving)), is_recorded);
+      EXPECT_FALSE(is_recorded_as_removed(group.replica(id).keyspace(), NodeId(id)));
+      const std::string stored_key = fmt::format("member-removed/000000000000000{}", leaving);
+      EXPECT_EQ(group.replica(id).keyspace().system_record(stored_key) != nullptr, is_recorded);
+    }
+    const RequestId added = group.change_members(follower, MemberChangeKind::kAddLearner, leaving);
+    group.advance(seconds(1));
+    EXPECT_EQ(group.kind(added) == "done", !is_recorded);
+  }
 }
 
 TEST(ReplicaTest, ALeaderIsRemovedAndAnswersBeforeItGoes) {

@@ -8,6 +8,8 @@
 #include <system_error>
 #include <utility>
 
+#include "base/boot_number.h"
+#include "env/posix/random.h"
 #include "server/data/catch_up_mark.h"
 #include "server/data/formation_files.h"
 #include "server/data/prepared_state.h"
@@ -223,7 +225,8 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
   const bool was_blank = surveyed.value_or(false);
   ASSIGN_OR_RETURN(directory.identity, choose_identity(disk, stored, claim, was_blank));
   const BootNumber stored_boot = directory.identity.boot;
-  directory.identity.boot = next_boot(std::max(stored_boot, options.doubtful_boot), clock.wall_milliseconds());
+  directory.identity.boot = next_boot(std::max({stored_boot, options.doubtful_boot, options.boot_to_exceed}),
+                                      clock.wall_milliseconds(), env::PosixRandom().next());
   if (!surveyed) return leave_in_doubt(std::move(directory), {.error = surveyed.error().message});
   const bool is_boot_recorded = !was_blank && stored && stored_boot == options.doubtful_boot;
   if (!is_boot_recorded) RETURN_IF_ERROR(write_identity(disk, directory.identity));

@@ -70,6 +70,7 @@ struct DirectoryOptions {
   uint64_t segment_bytes = wal::kSegmentBytesDefault;  // of a new log
   // The boot number under which this process has been waiting for the directory. While the doubt lasts, none is drawn.
   BootNumber doubtful_boot;
+  BootNumber boot_to_exceed;      // a number that peers know from an earlier boot
   bool may_give_up_data = false;  // see node::StorageOptions
 };
 

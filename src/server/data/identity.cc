@@ -164,8 +164,4 @@ Status check_identity(const Identity& identity, const std::string& name, std::op
   return {};
 }
 
-BootNumber next_boot(BootNumber last, int64_t wall_milliseconds) {
-  return BootNumber(std::max(last.value() + 1, static_cast<uint64_t>(std::max<int64_t>(wall_milliseconds, 0))));
-}
-
 }  // namespace conclave::server

@@ -21,8 +21,7 @@ struct Identity {
   ClusterId cluster;
   NodeId node;
   std::string name;
-  // Distinguishes this run's messages from those of earlier runs, so it must never repeat. It is at least the wall
-  // clock in milliseconds, which keeps it growing even if the directory is lost or restored.
+  // Distinguishes this run's messages from those of earlier runs (base/boot_number.h).
   BootNumber boot;
   // The server has stopped because it was removed. This blocks no start, because 0.4 could be wrong about it.
   bool removed = false;
@@ -62,6 +61,5 @@ struct JoinEntry {
 // belongs to another server, another cluster or a removed server, and with kUnreadable if its state has diverged.
 [[nodiscard]] Status check_identity(const Identity& identity, const std::string& name,
                                     std::optional<ClusterId> cluster);
-[[nodiscard]] BootNumber next_boot(BootNumber last, int64_t wall_milliseconds);
 
 }  // namespace conclave::server

@@ -4,6 +4,7 @@
 
 #include <gtest/gtest.h>
 
+#include "base/boot_number.h"
 #include "env/posix/disk.h"
 #include "env/testing/temporary_directory.h"
 
@@ -12,9 +13,7 @@ namespace {
 
 class IdentityTest : public testing::Test {
  protected:
-  IdentityTest() {
-    disk_ = std::move(*env::PosixDisk::open_directory(path_));
-  }
+  IdentityTest() { disk_ = std::move(*env::PosixDisk::open_directory(path_)); }
   static Identity expected(const std::string& name) {
     return {.cluster = ClusterId(7), .node = node_id_of(name), .name = name};
   }
@@ -23,12 +22,18 @@ class IdentityTest : public testing::Test {
   std::unique_ptr<env::PosixDisk> disk_;
 };
 
-TEST(BootTest, GrowsWithEachStart) {
-  EXPECT_EQ(next_boot(BootNumber(), 1000), BootNumber(1000));
-  // The wall clock stood still, or went back.
-  EXPECT_EQ(next_boot(BootNumber(1000), 1000), BootNumber(1001));
-  EXPECT_EQ(next_boot(BootNumber(1001), 10), BootNumber(1002));
-  EXPECT_EQ(next_boot(BootNumber(1002), 5000), BootNumber(5000));
+TEST(BootTest, FollowsARightClock) {
+  constexpr int64_t kNow = 1'800'000'000'000;
+  EXPECT_EQ(next_boot(BootNumber(), kNow, 7), BootNumber(kNow));
+  EXPECT_EQ(next_boot(BootNumber(kNow), kNow, 7), BootNumber(kNow + 1));
+}
+
+TEST(BootTest, DoesNotRepeatIfTheClockIsBehindOrWasNeverSet) {
+  constexpr int64_t kNow = 1'800'000'000'000;
+  const BootNumber ahead(kNow + 3'600'000);
+  EXPECT_GT(next_boot(ahead, kNow, 0), ahead);
+  EXPECT_NE(next_boot(ahead, kNow, 7), next_boot(ahead, kNow, 8));
+  EXPECT_NE(next_boot(BootNumber(), 5000, 7), next_boot(BootNumber(), 5000, 8));
 }
 
 TEST_F(IdentityTest, AnotherServersOrClustersIsRefused) {

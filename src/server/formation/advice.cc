@@ -30,6 +30,12 @@ Advice advice_for(StartupWait wait, std::string_view server_name) {
               fmt::format("{} was restored, and is waiting for a majority of the restored servers", server_name),
               "Create the other servers' directories from the same source, with the same --join and --above, and start "
               "them. `conclave init` is not needed."};
+    case StartupWait::kOpenPeerPort:
+      return {"restore_incomplete", "restored_server_not_reached",
+              fmt::format("{} was restored and reaches the other servers, but they do not reach it", server_name),
+              fmt::format("Check that its peer port is open to them, and that --peer-listen and every --join have its "
+                          "address. Do not restore again: a majority begins without {}, and re-admits it later.",
+                          server_name)};
     case StartupWait::kAgreeingClocks:
       return {"clocks_apart", "restored_clocks_apart",
               fmt::format("the clock of {} differs by over an hour from the other restored servers' clocks, or did at "

@@ -15,6 +15,7 @@ enum class StartupWait : uint8_t {
   kAddition,          // first contact from the leader, after the server was added
   kReadmission,       // re-admission by the leader, after the server lost its data
   kPreparedMajority,  // a majority of the servers on directories of the same restore
+  kOpenPeerPort,      // It reaches them, but they do not reach it.
   kAgreeingClocks,    // They are there, but their clocks are too far apart.
   kEmptyDirectory,    // A cluster with a leader counts the server as a member, but its data is of another history.
   kSecondCluster,     // The same, but that history has a leader too.

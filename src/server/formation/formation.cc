@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/node_id.h"
+#include "server/formation/admission.h"
 
 namespace conclave::server {
 namespace {
@@ -18,6 +19,8 @@ constexpr Duration kRefusalLifetime = std::chrono::seconds(12);
 // How often peers learn of changes. A server that waits looks more often, since others are waiting for it too.
 constexpr Duration kPollInterval = std::chrono::milliseconds(500);
 constexpr Duration kWaitingPollInterval = std::chrono::milliseconds(50);
+// A peer that accepts a link dials back at once.
+constexpr Duration kDialBackTime = std::chrono::seconds(3);
 constexpr Duration kReadAgainInterval = std::chrono::seconds(1);
 // Older evidence is not used, since the cluster may have lost a server meanwhile.
 constexpr Duration kRepairEvidenceLifetime = std::chrono::seconds(2);
@@ -106,8 +109,9 @@ void Formation::start(Instant now) {
   } else if (directory_.has_state) {
     generation_->mark_has_data();
     start_replica(options_.listen_time);
-  } else if (will_listen()) {
-    founds_alone_at_ = now + options_.listen_time;
+  } else {
+    inits_held_until_ = now + options_.listen_time;
+    if (will_listen()) founds_alone_at_ = inits_held_until_;
   }
   tick(now);
 }
@@ -118,8 +122,10 @@ void Formation::tick(Instant now) {
   bootstrap_.tick(now);
   if (now < std::min(next_poll_at_, founds_alone_at_)) return;
   // A process that was paused has not listened meanwhile, and a greeting may be waiting unread.
-  if (founds_alone_at_ != kNever && now > next_poll_at_ + kWaitingPollInterval)
-    founds_alone_at_ += now - next_poll_at_ - kWaitingPollInterval;
+  for (Instant* const until : {&founds_alone_at_, &inits_held_until_}) {
+    if (*until != kNever && now > next_poll_at_ + kWaitingPollInterval)
+      *until += now - next_poll_at_ - kWaitingPollInterval;
+  }
   const bool was_listening = is_listening();
   if (agreement_ && !is_reopening()) advance_prepared(now);
   if (doubt()) {
@@ -127,6 +133,7 @@ void Formation::tick(Instant now) {
   } else if (!agreement_ && !has_replica_ && !is_founding_ && !is_reopening()) {
     advance_empty(now);
   }
+  release_inits_if_due(now);
   if (has_replica_ && !is_removed_) check_removal(now);
   if (has_replica_ && directory_.origin.kind == Origin::Kind::kFoundedAlone &&
       host_.replica().membership.members().size() > 1) {
@@ -192,6 +199,9 @@ void Formation::on_read_again(Instant now, DirectoryContents directory) {
 // ---- A prepared directory ----
 
 void Formation::advance_prepared(Instant now) {
+  const size_t others_needed = directory_.voters.size() / 2;
+  const bool is_unreached = reached_.size() >= others_needed && presences_.size() < others_needed;
+  unreached_since_ = is_unreached ? std::min(unreached_since_, now) : kNever;
   // A process that was paused has not listened meanwhile.
   const Duration listened = std::min(now - std::exchange(silence_counted_until_, now), 2 * kWaitingPollInterval);
   if (silence_needed_ > Duration::zero()) {
@@ -264,7 +274,16 @@ void Formation::init(Instant now, Instant deadline, std::function<void(const Boo
     const Advice advice = advice_for(wait, options_.name);
     return done({.error = fmt::format("{}. {}", advice.problem, advice.remedy)});
   }
+  // A script may run this after every start, and so come before the greeting of a cluster that has lost this disk.
+  if (inits_held_until_ != kNever && state_for_init() == BootstrapState::kEmpty)
+    return held_inits_.push_back({.deadline = deadline, .done = std::move(done)});
   bootstrap_.init(now, deadline, std::move(done));
+}
+
+void Formation::release_inits_if_due(Instant now) {
+  if (inits_held_until_ == kNever || (now < inits_held_until_ && state_for_init() == BootstrapState::kEmpty)) return;
+  inits_held_until_ = kNever;
+  for (HeldInit& held : std::exchange(held_inits_, {})) init(now, held.deadline, std::move(held.done));
 }
 
 void Formation::found_cluster(NodeId coordinator) {
@@ -347,6 +366,7 @@ std::string Formation::greeting(NodeId peer) {
 
 void Formation::on_link_up(NodeId peer) {
   removal_.on_accepted(peer);
+  reached_.insert(peer);
   generation_->on_link_up(peer);
   const Presence presence = presence_for(peer);
   sent_presences_[peer] = presence;
@@ -374,6 +394,7 @@ void Formation::on_incoming_link(NodeId peer) {
 
 void Formation::on_link_broken(NodeId peer) {
   removal_.on_link_broken(peer);
+  reached_.erase(peer);
   presences_.erase(peer);
   if (agreement_) agreement_->on_peer_lost(peer);
 }
@@ -407,12 +428,19 @@ void Formation::on_presence(Instant now, NodeId from, const Presence& presence) 
   if (agreement_->own().offer != held || agreement_->agreed()) next_poll_at_ = now;
 }
 
-// A member keeps its id when it moves. So an empty server may have the id of an earlier address, which only its name
-// reveals, or one just above that of its address, if a member has taken that one away (api/cluster/cluster.cc).
+// A member keeps its id when it moves. So this server may be known by the id of an earlier address, which only its name
+// reveals.
 bool Formation::is_addressed_to_self(NodeId id, const Presence& presence) const {
-  if (id == options_.id_by_name || id == options_.id_by_address) return true;
-  if (directory_.has_state || has_replica_) return false;
-  return presence.receiver_name == options_.id_by_name || id.value() - options_.id_by_address.value() <= kMembersMax;
+  return id == options_.id_by_name || presence.receiver_name == options_.id_by_name ||
+         is_id_for_address(id, options_.id_by_address);
+}
+
+void Formation::on_refused_as_unknown(Instant now, NodeId peer, RemovalVerdict::Refuser refuser,
+                                      std::optional<uint64_t> generation) {
+  // A founder that has lost its disk and founded again knows none of its members. This one may have the only copy.
+  if (generation && *generation != generation_->record().number) return;
+  removal_.on_refused_as_unknown(now, peer, refuser);
+  if (has_replica_ && refuser == RemovalVerdict::Refuser::kWithRecord) next_poll_at_ = now;
 }
 
 void Formation::on_refused_greeting(Instant now, NodeId from, ClusterId cluster, NodeId addressed_as, ByteView frame) {
@@ -423,19 +451,22 @@ void Formation::on_refused_greeting(Instant now, NodeId from, ClusterId cluster,
   // The link was refused only because this server does not know the sender yet. An empty server has no ids to adopt
   // then, but learns that its cluster exists.
   const bool has_right_ids = cluster == directory_.cluster && addressed_as == directory_.node && !is_prepared();
-  if (has_right_ids && has_replica_) return on_greeting_of_unknown_member(from, *presence);
-  on_claim({.cluster = cluster,
-            .addressed_as = addressed_as,
-            .generation = presence->generation,
-            .has_leader = presence->relation == Relation::kMemberWithLeader && !has_right_ids,
-            .heard_at = now});
+  const Claim claim{.cluster = cluster,
+                    .addressed_as = addressed_as,
+                    .generation = presence->generation,
+                    .has_leader = presence->relation == Relation::kMemberWithLeader && (!has_right_ids || has_replica_),
+                    .is_by_name = addressed_as == options_.id_by_name || presence->receiver_name == options_.id_by_name,
+                    .heard_at = now};
+  if (has_right_ids && has_replica_ && !is_of_other_history(claim))
+    return on_greeting_of_unknown_member(from, *presence);
+  on_claim(claim);
 }
 
 // The sender was added while this server was away, and may need its vote. Or it was removed, and must be kept out:
 // removed servers on old disks can elect a leader, whose snapshot would replace this server's data. Only the first
 // kind knows that this server has stored its newest configuration.
 void Formation::on_greeting_of_unknown_member(NodeId from, const Presence& presence) {
-  if (!presence.watermark || presence.generation != generation_->record().number) return;
+  if (!presence.watermark) return;
   const ReplicaFacts replica = host_.replica();
   if (std::pair(presence.watermark->term, presence.watermark->last) >=
       std::pair(replica.configured_at.term, replica.configured_at)) {
@@ -478,9 +509,9 @@ void Formation::on_claim(const Claim& claim) {
     silence_needed_ = kClaimLifetime;
     was_claimed_while_prepared_ = true;
   }
-  // An id by address may just be a `member add` with the wrong address, which must not stop this cluster.
-  if (directory_.origin.kind == Origin::Kind::kFoundedAlone && (has_replica_ || is_founding_) &&
-      claim.cluster != directory_.cluster && claim.addressed_as == options_.id_by_name) {
+  // Under another name it may just be a `member add` with the wrong address, which must not stop this cluster.
+  if (directory_.origin.kind == Origin::Kind::kFoundedAlone && (has_replica_ || is_founding_) && claim.is_by_name &&
+      is_of_other_history(claim)) {
     return stop_superseded(claim.cluster);
   }
   if (claim.has_leader || !is_claimed_by_running_cluster(claim.heard_at)) refused_claim_ = claim;
@@ -501,8 +532,11 @@ bool Formation::is_refused_as_stranger(Instant now) const {
 
 // A server that catches up finds its former id among the old members, and so greets its own address.
 bool Formation::is_claimed_by_other_history(Instant now) const {
-  if (!is_claimed_by_running_cluster(now)) return false;
-  return refused_claim_->cluster != directory_.cluster || refused_claim_->generation != generation_->record().number;
+  return is_claimed_by_running_cluster(now) && is_of_other_history(*refused_claim_);
+}
+
+bool Formation::is_of_other_history(const Claim& claim) const {
+  return claim.cluster != directory_.cluster || claim.generation != generation_->record().number;
 }
 
 // ---- Advice ----
@@ -528,6 +562,8 @@ StartupWait Formation::waits_for(Instant now) const {
       refused_claim_->cluster != directory_.cluster) {
     return StartupWait::kOtherClusterFlag;
   }
+  if (agreement_ && unreached_since_ != kNever && now - unreached_since_ > kDialBackTime)
+    return StartupWait::kOpenPeerPort;
   if (agreement_) return agreement_->are_clocks_apart() ? StartupWait::kAgreeingClocks : StartupWait::kPreparedMajority;
   const bool is_claimed_by_peer =
       std::ranges::any_of(presences_, [](const auto& peer) { return peer.second.relation != Relation::kStranger; });

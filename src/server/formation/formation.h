@@ -10,8 +10,8 @@
 //                    (restore_agreement.h). If a generation already has a leader, it deletes its state and is
 //                    readmitted, because it may have voted there and forgotten.
 //   is empty         takes the cluster id of a running cluster that counts it as a member, and is readmitted. It founds
-//                    a cluster only if none has claimed it: alone after listening for kListenTime, or with its peers on
-//                    `conclave init` (bootstrap.h).
+//                    a cluster only if none has claimed it for kListenTime: alone, or with its peers on `conclave init`
+//                    (bootstrap.h).
 //   lost its data    waits to be readmitted, and never founds a cluster.
 //   is in doubt      reads it again and again. It gives the data up only once its cluster has stored an entry
 //                    without it.
@@ -153,7 +153,7 @@ class Formation {
   void on_first_entry_written();
   void on_reopened(Instant now, DirectoryContents directory);
   void on_read_again(Instant now, DirectoryContents directory);
-  // Runs `conclave init`; see Bootstrap::init().
+  // Runs `conclave init`, once an empty server has listened for its cluster; see Bootstrap::init().
   void init(Instant now, Instant deadline, std::function<void(const Bootstrap::Outcome&)> done);
 
   // Returns the frame to send behind the hello of a link to `peer`, or an empty string.
@@ -168,10 +168,9 @@ class Formation {
   void on_refused_as_member(Instant now, ClusterId cluster);
   // The same, but it has no such member.
   void on_refused_as_stranger(Instant now) { refused_as_stranger_at_ = now; }
-  // A server of this one's cluster refused its link, because it does not know its id.
-  void on_refused_as_unknown(Instant now, NodeId peer, RemovalVerdict::Refuser refuser) {
-    removal_.on_refused_as_unknown(now, peer, refuser);
-  }
+  // A server with this one's cluster id refused its link, because it has no such member. 0.7 tells no generation.
+  void on_refused_as_unknown(Instant now, NodeId peer, RemovalVerdict::Refuser refuser,
+                             std::optional<uint64_t> generation);
   // Returns true if the frame is for the rest of the server, which it is only if the sender shares this one's history.
   [[nodiscard]] bool on_frame(Instant now, NodeId from, ByteView frame);
   // Returns whether the server has no usable data, and this peer's frames may serve as node::RepairEvidence.
@@ -199,7 +198,12 @@ class Formation {
     NodeId addressed_as;
     uint64_t generation = 0;  // zero if unknown
     bool has_leader = false;
+    bool is_by_name = false;  // The member has this server's name, and not only its address.
     Instant heard_at;
+  };
+  struct HeldInit {
+    Instant deadline;
+    std::function<void(const Bootstrap::Outcome&)> done;
   };
   struct LeaderContact {
     NodeId leader;
@@ -221,6 +225,7 @@ class Formation {
   void stop_superseded(ClusterId cluster);
   [[nodiscard]] bool is_claimed(Instant now) const;
   [[nodiscard]] bool is_claimed_by_running_cluster(Instant now) const;
+  [[nodiscard]] bool is_of_other_history(const Claim& claim) const;
   [[nodiscard]] bool is_claimed_by_other_history(Instant now) const;
   [[nodiscard]] bool is_refused_as_stranger(Instant now) const;
   [[nodiscard]] bool is_addressed_to_self(NodeId id, const Presence& presence) const;
@@ -230,6 +235,7 @@ class Formation {
   void advance_prepared(Instant now);
   [[nodiscard]] bool begin_generation_if_agreed(Instant now);
   void advance_empty(Instant now);
+  void release_inits_if_due(Instant now);
   void found_cluster(NodeId coordinator);
   void on_leader_contact(Instant now, NodeId leader);
   void join(const LeaderContact& contact);
@@ -248,6 +254,8 @@ class Formation {
   bool has_lost_data_ = false;  // A server that lost its data never takes part in founding a cluster.
   bool is_founding_ = false;
   Instant founds_alone_at_ = kNever;
+  Instant inits_held_until_ = kNever;
+  std::vector<HeldInit> held_inits_;
   Instant next_poll_at_ = kNever;
   Instant adopted_at_ = kNever;
   Instant refused_as_stranger_at_ = kNever;
@@ -264,10 +272,12 @@ class Formation {
   Duration silence_needed_{};
   Instant silence_counted_until_;
   bool was_claimed_while_prepared_ = false;
+  Instant unreached_since_ = kNever;  // It has links to a majority, but none from them.
 
   std::optional<Claim> refused_claim_;         // the best recent claim from another cluster, or for another id
   std::map<NodeId, Presence> presences_;       // of the connected peers
   std::map<NodeId, Presence> sent_presences_;  // what each peer was last told
+  std::set<NodeId> reached_;                   // peers that have accepted a link, which has not broken since
   std::set<NodeId> unannounced_;               // peers whose generation has not yet arrived on their current link
 };
 

@@ -89,9 +89,23 @@ TEST(Founding, APauseDoesNotCountAsListening) {
   EXPECT_TRUE(server.has_founded);
 }
 
+TEST(Founding, InitListensAsLongAsAStart) {
+  EmptyServer asked(1, {{NodeId(2), "n2"}});
+  EmptyServer other(2, {{NodeId(1), "n1"}});
+  asked.init();
+  asked.pause_for(std::chrono::seconds(10));
+  asked.run_for(std::chrono::seconds(1));
+  asked.exchange_frames_with(other);
+  EXPECT_FALSE(asked.has_founded || other.has_founded);
+  asked.run_for(std::chrono::milliseconds(300));
+  asked.exchange_frames_with(other);
+  EXPECT_TRUE(asked.has_founded && other.has_founded);
+}
+
 TEST(Founding, InitFoundsNothingWhileAnotherListedServerIsGreeted) {
   EmptyServer asked(1, {{NodeId(2), "n2"}});
   EmptyServer greeted(2, {{NodeId(1), "n1"}});
+  asked.run_for(kListenTime);
   greeted.greet_as_member_without_leader();
   asked.init();
   asked.exchange_frames_with(greeted);
@@ -109,6 +123,7 @@ TEST(Founding, InitFoundsNothingWhileAnotherListedServerIsGreeted) {
 TEST(Founding, InitFoundsNothingIfItsServerIsGreetedWhileItWaits) {
   EmptyServer asked(1, {{NodeId(2), "n2"}});
   EmptyServer other(2, {{NodeId(1), "n1"}});
+  asked.run_for(kListenTime);
   asked.init();
   asked.greet_as_member_without_leader();
   asked.exchange_frames_with(other);

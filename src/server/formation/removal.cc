@@ -19,6 +19,9 @@ bool RemovalVerdict::is_removed(Instant now, NodeId self, NodeId leader, const M
   if (!leader.is_set() && !membership.contains(leader_)) leader_ = NodeId();
   was_member_ = was_member_ || membership.contains(self);
   std::erase_if(refusals_, [now](const auto& refusal) { return now - refusal.second.at > kRemovalWindow; });
+  for (const auto& [peer, refusal] : refusals_) {
+    if (refusal.by == Refuser::kWithRecord && membership.contains(peer)) return true;
+  }
   if (now - leader_heard_at_ < kRemovalWindow) return false;
   const bool is_removed_in_log = was_member_ && !membership.contains(self);
   bool is_accepted = false;

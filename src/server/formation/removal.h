@@ -1,8 +1,11 @@
-// Decides whether this server has been removed from its cluster (docs/internals/safety.md, rule 15). Its own log cannot
-// tell, because a member that was added again replays its old removal. Nor can an empty server, which knows nobody
-// outside its --join. So most of the other voters must refuse it as unknown while they have the cluster's state and a
-// leader, and no leader may be calling it. If its own log has removed it and no voter accepts its link, one such voter
-// is enough.
+// Decides whether this server has been removed from its cluster (docs/internals/safety.md, rule 15). One member of its
+// configuration that has a record of the removal is enough, because that is committed and never withdrawn. Any other
+// server's record may be from a cluster that removed servers have formed among themselves.
+//
+// A removal from before feature level 13 has no record. The server's own log cannot tell, because a member that was
+// added again replays its old removal. Nor can an empty server, which knows nobody outside its --join. So most of the
+// other voters must refuse it as unknown while they have the cluster's state and a leader, and no leader may be calling
+// it. If its own log has removed it and no voter accepts its link, one such voter is enough.
 #pragma once
 
 #include <map>
@@ -18,6 +21,7 @@ class RemovalVerdict {
  public:
   // What a server that refuses a link says about itself.
   enum class Refuser : uint8_t {
+    kWithRecord,  // of this server's removal
     kMemberWithLeader,
     kWithoutLeader,  // It may be empty.
   };

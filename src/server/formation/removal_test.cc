@@ -33,6 +33,11 @@ TEST_F(RemovalTest, ItTakesMostOtherVotersWithALeader) {
   EXPECT_TRUE(stops_within_a_minute({1, 2}, Refuser::kMemberWithLeader));
 }
 
+TEST_F(RemovalTest, OneRecordIsEnoughIfAMemberHasIt) {
+  EXPECT_FALSE(stops_within_a_minute({4}, Refuser::kWithRecord));
+  EXPECT_TRUE(stops_within_a_minute({1}, Refuser::kWithRecord, NodeId(2)));
+}
+
 TEST_F(RemovalTest, AReplayedRemovalStopsNobody) {
   members_.remove(NodeId(3));
   EXPECT_FALSE(stops_within_a_minute({}, Refuser::kMemberWithLeader));

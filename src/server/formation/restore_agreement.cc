@@ -56,8 +56,10 @@ void RestoreAgreement::tick(Instant now, int64_t wall_microseconds, uint64_t ran
     return;
   }
   majority_since_ = std::min(majority_since_, now);
-  if (present.begin()->first != options_.self || agreed()) return;
-  if (present.size() < options_.voters.size() && now - majority_since_ < kLateServerGracePeriod) return;
+  if (agreed()) return;
+  const auto place = std::distance(present.begin(), present.find(options_.self));
+  const bool may_offer_at_once = place == 0 && present.size() == options_.voters.size();
+  if (!may_offer_at_once && now - majority_since_ < (place + 1) * kLateServerGracePeriod) return;
 
   Offer offer{.generation = random | 1};
   size_t may_take_held_offer = 0;

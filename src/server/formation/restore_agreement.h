@@ -3,8 +3,9 @@
 // done, so only running servers can tell one restore from the next.
 //
 // Each process draws a nonce. Among the servers that hear each other and whose clocks agree, the one with the lowest id
-// makes an offer once they are a majority: a random generation, its first revision, and their nonces. A server holds
-// the best offer that lists its nonce, and begins that generation when a majority holds it or a peer has begun it.
+// makes an offer once they are a majority: a random generation, its first revision, and their nonces. It may be
+// unable to hear the others, so each of them offers too after a longer wait. A server holds the best offer that lists
+// its nonce, and begins that generation when a majority holds it or a peer has begun it.
 //
 // Safety needs only the nonces. A process that an offer lists was already running on a prepared directory when the
 // generation was drawn, so it cannot have voted in that generation and forgotten. Every other prepared server has to be

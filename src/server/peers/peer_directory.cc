@@ -4,6 +4,8 @@
 #include <utility>
 
 #include "api/cluster/members.h"
+#include "node/membership/removals.h"
+#include "server/formation/admission.h"
 #include "server/peers/address_frames.h"
 
 namespace conclave::server {
@@ -12,7 +14,7 @@ bool PeerDirectory::is_member_with_leader() const {
   if (replica_ == nullptr || !replica_->raft().membership().contains(self_)) return false;
   // A server that is far behind has no address for a leader that was added since, and must still reply to it.
   const NodeId leader = replica_->raft().status().leader;
-  return leader.is_set() && (replica_->raft().membership().contains(leader) || applied_membership().contains(leader));
+  return leader.is_set() && (replica_->raft().membership().contains(leader) || committed_membership().contains(leader));
 }
 
 void PeerDirectory::expect_peer(NodeId id) {
@@ -24,11 +26,12 @@ void PeerDirectory::on_leader_known() {
   expects_unlisted_members_ = false;
   announced_members_.clear();
   expected_peers_.clear();
+  successors_.clear();
 }
 
-const Membership& PeerDirectory::applied_membership() const {
+const Membership& PeerDirectory::committed_membership() const {
   const raft::Raft& raft = replica_->raft();
-  return raft.membership_at(std::max(replica_->applied(), raft.snapshot().last.index));
+  return raft.membership_at(std::max(raft.commit(), raft.snapshot().last.index));
 }
 
 std::string PeerDirectory::name_of(NodeId id) const {
@@ -57,7 +60,7 @@ const JoinEntry* PeerDirectory::join_entry_of(NodeId id) const {
   auto found = std::ranges::find(join_list_, name_of(id), &JoinEntry::name);
   if (found != join_list_.end()) return &*found;
   found = std::ranges::find_if(join_list_, [id](const JoinEntry& entry) {
-    return node_id_of(entry.name) == id || node_id_from_address(entry) == id;
+    return node_id_of(entry.name) == id || is_id_for_address(id, node_id_from_address(entry));
   });
   return found == join_list_.end() ? nullptr : &*found;
 }
@@ -88,6 +91,7 @@ std::vector<net::PeerAddress> PeerDirectory::peers_to_link() const {
   std::vector<net::PeerAddress> peers;
   const auto add = [&](net::PeerAddress peer) {
     if (peer.id == self_ || std::ranges::find(peers, peer.id, &net::PeerAddress::id) != peers.end()) return;
+    if (is_recorded_as_removed(peer.id)) return;
     const auto reported_address = self_reported_addresses_.find(peer.id);
     if (reported_address != self_reported_addresses_.end() &&
         reported_address->second != net::Address{.host = peer.host, .port = peer.port}) {
@@ -95,10 +99,10 @@ std::vector<net::PeerAddress> PeerDirectory::peers_to_link() const {
     }
     peers.push_back(std::move(peer));
   };
-  // Use both configurations. The applied one includes members that must still learn of their removal, and the latest
+  // Use both configurations. The committed one includes members that must still learn of their removal, and the latest
   // one includes members being added.
   if (replica_ != nullptr) {
-    for (const Membership* membership : {&replica_->raft().membership(), &applied_membership()}) {
+    for (const Membership* membership : {&replica_->raft().membership(), &committed_membership()}) {
       for (const Member& member : membership->members()) {
         if (const auto address = address_of(member.id)) add(*address);
       }
@@ -120,6 +124,10 @@ std::vector<net::PeerAddress> PeerDirectory::peers_to_link() const {
       add({.id = by_address, .host = entry.host, .port = entry.port, .name = entry.name});
     }
   }
+  for (const NodeId id : successors_) {
+    const JoinEntry* const entry = join_entry_of(id);
+    add({.id = id, .host = entry->host, .port = entry->port, .name = entry->name});
+  }
   for (const net::PeerAddress& peer : announced_members_) add(peer);
   // Without a leader nobody announces the members, and one that was added meanwhile may need this server's vote.
   for (const auto& [id, address] : self_reported_addresses_) {
@@ -129,18 +137,37 @@ std::vector<net::PeerAddress> PeerDirectory::peers_to_link() const {
 }
 
 bool PeerDirectory::is_known(NodeId id) const {
+  Callee callee{.is_member_with_leader = is_member_with_leader(), .may_miss_members = expects_unlisted_members_};
+  Caller caller{.is_recorded_as_removed = is_recorded_as_removed(id),
+                .is_vouched_for = expected_peers_.contains(id) ||
+                                  std::ranges::count(announced_members_, id, &net::PeerAddress::id) > 0,
+                .is_in_join = std::ranges::any_of(join_list_, [id](const JoinEntry& entry) {
+                  return node_id_of(entry.name) == id || is_id_for_address(id, node_id_from_address(entry));
+                })};
   if (replica_ != nullptr) {
     const raft::Raft& raft = replica_->raft();
-    if (raft.membership().contains(id) || applied_membership().contains(id)) return true;
+    caller.is_member = raft.membership().contains(id) || committed_membership().contains(id);
+    callee.knows_members = knows_members(raft.membership(), self_, raft.vote().incarnation);
+    // A server that was restarted during its readmission may know its peers neither from its log nor from --join.
+    callee.may_miss_members = callee.may_miss_members || join_list_.size() <= 1;
   }
-  if (is_member_with_leader()) return false;
-  if (expects_unlisted_members_ || expected_peers_.contains(id)) return true;
-  // A server that was restarted during its readmission may know its peers neither from its log nor from --join.
-  if (replica_ != nullptr && !replica_->raft().status().voter && join_list_.size() <= 1) return true;
-  return std::ranges::find(announced_members_, id, &net::PeerAddress::id) != announced_members_.end() ||
-         std::ranges::any_of(join_list_, [id](const JoinEntry& entry) {
-           return node_id_of(entry.name) == id || node_id_from_address(entry) == id;
-         });
+  return admits(callee, caller);
+}
+
+bool PeerDirectory::is_recorded_as_removed(NodeId id) const {
+  return replica_ != nullptr && node::is_recorded_as_removed(replica_->keyspace(), id);
+}
+
+// No server can guess such an id. It needs it to answer, and with TLS to know which certificate to expect.
+bool PeerDirectory::on_call(NodeId from) {
+  const bool is_successor = std::ranges::any_of(join_list_, [&](const JoinEntry& entry) {
+    const NodeId first = node_id_from_address(entry);
+    return entry.name != self_name_ && from != first && is_id_for_address(from, first);
+  });
+  if (!is_successor || is_member_with_leader() || std::ranges::count(successors_, from) > 0) return false;
+  if (successors_.size() == kMembersMax) successors_.erase(successors_.begin());
+  successors_.push_back(from);
+  return true;
 }
 
 net::PeerStanding PeerDirectory::standing_of(NodeId id) const {

@@ -35,8 +35,9 @@ class PeerDirectory {
   void on_leader_known();
 
   [[nodiscard]] std::vector<net::PeerAddress> peers_to_link() const;
-  // Returns whether to accept a plaintext link from this server.
+  // Returns whether to accept a link from this server (formation/admission.h).
   [[nodiscard]] bool is_known(NodeId id) const;
+  [[nodiscard]] bool is_recorded_as_removed(NodeId id) const;
   // Returns what a server that calls itself `id` is to this cluster. A restored server derives that id from its name.
   [[nodiscard]] net::PeerStanding standing_of(NodeId id) const;
   // Returns the name that the member has published, or an empty string.
@@ -45,10 +46,11 @@ class PeerDirectory {
   [[nodiscard]] bool has_name(std::string_view name) const;
   // Returns whether there are other members, and --join leads to none of them.
   [[nodiscard]] bool is_join_list_outdated() const;
-  // While a snapshot is loading, the applied state is older than every configuration that Raft still knows.
-  [[nodiscard]] const Membership& applied_membership() const;
+  // The applied one would list long removed servers while a starting server replays its log.
+  [[nodiscard]] const Membership& committed_membership() const;
 
   // These return true if the result of peers_to_link() may have changed.
+  [[nodiscard]] bool on_call(NodeId from);
   [[nodiscard]] bool on_member_addresses(ByteView frame);
   [[nodiscard]] bool on_peer_address(NodeId from, ByteView frame);
 
@@ -63,6 +65,8 @@ class PeerDirectory {
   bool expects_added_members_ = false;
   bool expects_unlisted_members_ = false;
   std::set<NodeId> expected_peers_;
+  // Servers at an address in --join that have called under a later id than the first of that address, the newest last.
+  std::vector<NodeId> successors_;
   bool has_seen_leader_ = false;  // since this process started
   std::vector<net::PeerAddress>
       announced_members_;  // the addresses that peers have listed; used while there is no leader

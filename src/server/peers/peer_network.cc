@@ -11,8 +11,13 @@ namespace {
 
 RemovalVerdict::Refuser refuser_of(const net::PeerHello& answer) {
   using enum RemovalVerdict::Refuser;
+  if (answer.verdict == net::PeerVerdict::kRemoved) return kWithRecord;
   // The standing goes by names, so it is kMember if a successor has taken this server's name.
   return answer.standing == net::PeerStanding::kUnknown ? kWithoutLeader : kMemberWithLeader;
+}
+
+bool means_no_member(net::PeerVerdict verdict) {
+  return verdict == net::PeerVerdict::kUnknownMember || verdict == net::PeerVerdict::kRemoved;
 }
 
 }  // namespace
@@ -37,28 +42,41 @@ Status PeerNetwork::listen(net::Loop& loop, env::NetworkReceiver& receiver, Form
       .peers = directory_.peers_to_link(),
       .tls = std::move(tls),
       .is_known = [this](NodeId id) { return directory_.is_known(id); },
+      .is_removed = [this](NodeId id) { return directory_.is_recorded_as_removed(id); },
+      .generation = [&formation] { return formation.generation().record().number; },
       .on_tls_refused = std::move(on_tls_refused),
       .greeting = std::bind_front(&Formation::greeting, &formation),
       .on_refused_greeting =
-          [&loop, &formation](const net::PeerHello& hello, ByteView greeting) {
+          [this, &loop, &formation](const net::PeerHello& hello, ByteView greeting) {
+            on_call(hello);
             formation.on_refused_greeting(loop.now(), hello.member, hello.cluster, hello.receiver, greeting);
           },
       .standing_of = [this](NodeId id) { return directory_.standing_of(id); },
       .on_refusal =
           [&loop, &formation](const net::PeerHello& answer) {
-            if (answer.verdict == net::PeerVerdict::kUnknownMember) {
-              formation.on_refused_as_unknown(loop.now(), answer.member, refuser_of(answer));
+            if (means_no_member(answer.verdict)) {
+              formation.on_refused_as_unknown(
+                  loop.now(), answer.member, refuser_of(answer),
+                  answer.has_generation() ? std::optional(answer.generation) : std::nullopt);
             }
             if (answer.standing == net::PeerStanding::kMember) {
               formation.on_refused_as_member(loop.now(), answer.cluster);
-            } else if (answer.standing == net::PeerStanding::kStranger ||
-                       answer.verdict == net::PeerVerdict::kUnknownMember) {
+            } else if (answer.standing == net::PeerStanding::kStranger || means_no_member(answer.verdict)) {
               formation.on_refused_as_stranger(loop.now());
             }
           },
-      .on_accepted = [&formation](const net::PeerHello& hello) { formation.on_incoming_link(hello.member); }};
+      .on_accepted =
+          [this, &formation](const net::PeerHello& hello) {
+            formation.on_incoming_link(hello.member);
+            on_call(hello);
+          }};
   ASSIGN_OR_RETURN(links_, net::PeerLinks::listen(loop, receiver, options));
   return {};
+}
+
+void PeerNetwork::on_call(const net::PeerHello& hello) {
+  if (hello.cluster == identity_.cluster && directory_.on_call(hello.member))
+    links_->set_peers(directory_.peers_to_link());
 }
 
 void PeerNetwork::on_identity_adopted() {
@@ -88,14 +106,14 @@ bool PeerNetwork::on_frame(Instant now, NodeId from, ByteView frame) {
 }
 
 void PeerNetwork::sync_with_membership(const Membership& newest, NodeId leader, uint64_t records_version) {
-  const Membership& applied = directory_.applied_membership();
+  const Membership& committed = directory_.committed_membership();
   const bool is_member_with_leader = directory_.is_member_with_leader();
   if (is_member_with_leader == link_inputs_.is_member_with_leader && link_inputs_.records == records_version &&
-      newest == link_inputs_.newest && applied == link_inputs_.applied && leader == link_inputs_.leader) {
+      newest == link_inputs_.newest && committed == link_inputs_.committed && leader == link_inputs_.leader) {
     return;
   }
   link_inputs_ = {.newest = newest,
-                  .applied = applied,
+                  .committed = committed,
                   .leader = leader,
                   .records = records_version,
                   .is_member_with_leader = is_member_with_leader};

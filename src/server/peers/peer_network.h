@@ -55,12 +55,13 @@ class PeerNetwork {
   // The state from which the current set of links was computed.
   struct LinkInputs {
     Membership newest;
-    Membership applied;
+    Membership committed;
     NodeId leader;
     uint64_t records = 0;
     bool is_member_with_leader = false;
   };
 
+  void on_call(const net::PeerHello& hello);
   void announce_addresses(NodeId to);
   void log_unreachable_peers(Instant now);
   void log_lost_peers(Instant now);

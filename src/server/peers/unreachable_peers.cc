@@ -39,6 +39,8 @@ std::string describe_link_failure(const net::PeerLinkState& link, const net::Pee
       return std::string(kBuildsApart);
     case PeerVerdict::kUnknownMember:
       return "it does not know this server as a member";
+    case PeerVerdict::kRemoved:
+      return "it knows this server's id as that of a removed member";
     case PeerVerdict::kStaleBoot:
       return "it is connected to another process under this server's name; one of the two runs on a copy of the "
              "directory, and must be stopped";

@@ -313,7 +313,7 @@ TEST(Frames, AConsensusMessageStandsBehindItsKind) {
   const auto golden = read_golden_text(kMessages);
   const NodeId receiver = raft::OwnedMessage::decode(golden.at("append_request")).value().message().header.to;
   const auto is_from_leader = [&](const std::string& name) {
-    return !node::RepairEvidence(Instant(), receiver, kBoot)
+    return !node::RepairEvidence(Instant(), receiver, kBoot.next())
                 .on_frame(Instant(), NodeId(1), '\x01' + golden.at(name))
                 .reply.empty();
   };
@@ -338,6 +338,7 @@ std::vector<std::pair<std::string, net::PeerHello>> written_hellos() {
     net::PeerHello answer = hello;
     answer.is_answer = true;
     answer.verdict = static_cast<net::PeerVerdict>(verdict);
+    if (answer.has_generation()) answer.generation = std::exchange(answer.boot, BootNumber()).value();
     all.emplace_back("answer_" + std::to_string(verdict), answer);
   }
   return all;
@@ -382,6 +383,23 @@ TEST(Link, WhatWasWrittenIsRead) {
     EXPECT_EQ(frame.payload, kPayload);
     ASSERT_EQ(reader.next(frame), net::PeerFrameReader::Next::kNeedMoreInput);
   }
+}
+
+TEST(Link, TheRefusalOfARemovedServerIsWrittenAsItWas) {
+  const net::PeerHello answer{.is_answer = true,
+                              .verdict = net::PeerVerdict::kRemoved,
+                              .cluster = ClusterId(0x1122334455667788),
+                              .member = kServer,
+                              .receiver = NodeId(0xfedcba9876543210),
+                              .features = {.lowest = 12, .highest = 13},
+                              .standing = net::PeerStanding::kStranger,
+                              .generation = 0x0807060504030201};
+  expect_golden_text("13/link.txt", "The answer to the hello of a removed server.",
+                     {{"answer_9", net::encode(answer)}});
+  const auto decoded = net::decode_peer_hello(read_golden_text("13/link.txt").at("answer_9"));
+  ASSERT_TRUE(decoded);
+  EXPECT_EQ(decoded->verdict, answer.verdict);
+  EXPECT_EQ(decoded->generation, answer.generation);
 }
 
 TEST(Link, ALaterVersionIsRefused) {

@@ -3,8 +3,10 @@
 
 diagnosis_test.py [--conclave BINARY] [unittest's arguments]
 """
-import re
+import os
 import shutil
+import time
+import unittest
 
 from lineage_tools import Historian
 
@@ -16,22 +18,6 @@ from harness.wait import wait_until
 
 def copy(source, target):
     return shutil.copytree(source, target, ignore=shutil.ignore_patterns("admin"), dirs_exist_ok=True)
-
-
-def crc32c(data):
-    crc = 0xFFFFFFFF
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = (crc >> 1) ^ (0x82F63B78 * (crc & 1))
-    return crc ^ 0xFFFFFFFF
-
-
-def fix_next_boot_number(directory):
-    """A number that is ahead of the clock is only counted up, so two copies start under the same one."""
-    path = directory / "identity"
-    text = re.sub(r"boot \d+", f"boot {10**13}", path.read_text().partition("crc32c")[0])
-    path.write_text(f"{text}crc32c {crc32c(text.encode()):08x}\n")
 
 
 def delete_under(server):
@@ -76,13 +62,15 @@ class Three(Historian):
         self.wait_healthy(*self.servers)
         self.assertEqual(self.get("ledger"), "precious")
 
+    @unittest.skipUnless("FROZEN_WALL_CLOCK" in os.environ, "needs the library built from frozen_wall_clock.cc")
     def test_a_follower_that_is_put_back_with_its_memory_does_not_count(self):
         # A new leader would send it the entries again.
         self.conclave("setting", "election-timeout", "3s")
         leader = self.cluster.leader()
         back, other = (server for server in self.servers if server is not leader)
         self.kill(back)
-        fix_next_boot_number(back.data)
+        # Two starts in the same millisecond get the same boot number.
+        self.cluster.environment = {"LD_PRELOAD": os.environ["FROZEN_WALL_CLOCK"], "FROZEN_SECONDS": str(int(time.time()) + 1)}
         image = copy(back.data, self.cluster.directory / "image")
         self.start(back)
         self.conclave("kv", "put", "ledger", "new", at=leader)
@@ -90,6 +78,7 @@ class Three(Historian):
         self.wipe(back)
         image.rename(back.data)
         self.start(back)
+        self.cluster.environment = {}
         self.wait_finding("server_down", back.name, "forgotten", at=leader)
         self.assertFalse(self.view(leader).get("failures_tolerated"))
         self.kill(other)

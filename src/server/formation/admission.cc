@@ -1,0 +1,22 @@
+#include "server/formation/admission.h"
+
+namespace conclave::server {
+
+bool admits(const Callee& callee, const Caller& caller) {
+  if (caller.is_recorded_as_removed) return false;
+  if (caller.is_member) return true;
+  if (callee.is_member_with_leader) return false;
+  if (caller.is_vouched_for) return true;
+  return !callee.knows_members && (caller.is_in_join || callee.may_miss_members);
+}
+
+bool knows_members(const Membership& membership, NodeId self, Incarnation incarnation) {
+  return membership.is_voter(self, incarnation) || membership.has_role(self, MemberRole::kLearner);
+}
+
+bool is_id_for_address(NodeId id, NodeId first_id) {
+  constexpr uint64_t kMembersPerAddressMax = uint64_t{1} << 24;
+  return id.value() - first_id.value() < kMembersPerAddressMax;
+}
+
+}  // namespace conclave::server
