@@ -31,7 +31,8 @@ def read_meter(meter: conclave.Item) -> None:
         try:
             cursor = client.get(f"cursors/{meter.name}")
             number = int(cursor.value) + 1 if cursor else 1
-            # A task is a key, so it is stored together with the cursor. The part before the colon keeps a meter's readings in order.
+            # In an open queue, any key is a task, so this one is stored together with the cursor. The part before the colon keeps a
+            # meter's readings in order.
             reading = json.dumps({"number": number, **meter.json()})
             client.txn(when={f"cursors/{meter.name}": cursor},
                        put={f"cursors/{meter.name}": str(number), f"readings/{meter.name}:{number}": reading}, guard=meter)
@@ -39,7 +40,7 @@ def read_meter(meter: conclave.Item) -> None:
             continue  # The cursor shows whether the reading was stored.
 
 
-@service.work("readings", at_once=4, run_max=30, running_per_key_max=1, attempts=5)
+@service.work("readings", open=True, at_once=4, run_max=30, running_per_key_max=1, attempts=5)
 def book(task: conclave.Task) -> None:
     """The bill is written in the transaction that completes the task, so no reading counts twice."""
     key, reading = "bills/" + task.name.partition(":")[0], task.json()

@@ -15,6 +15,7 @@ upgrade:
 	@tests/formats/upgrade/upgrade.py
 	@tests/formats/upgrade/upgrade.py --peer-tls
 	@tests/formats/upgrade/floor.py
+	@tests/formats/upgrade/names.py
 	@tests/formats/upgrade/libraries.py
 	@tests/formats/upgrade/full_disks.py
 	@tests/formats/upgrade/anonymous_clients.py

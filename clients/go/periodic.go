@@ -173,7 +173,8 @@ func (r periodRecord) enqueueOnce(ctx context.Context, queue, name string, value
 	// A plain put would neither declare the queue nor notice a pool of its name. The call counts as a read, because doubt
 	// about it is no doubt about the task.
 	err := r.client.caller.call(ctx, "/v1/queue/create", reading, map[string]string{"name": queue}, &struct{}{})
-	if reason := Reason(err); err != nil && (!errors.Is(err, ErrRejected) || reason == "IS_A_POOL" || reason == "INVALID_REQUEST") {
+	reason := Reason(err)
+	if err != nil && (!errors.Is(err, ErrRejected) || reason == "IS_A_POOL" || reason == "NAME_TAKEN" || reason == "INVALID_REQUEST") {
 		return err
 	}
 	return r.client.WithLock(ctx, r.lock, func(ctx context.Context, held *Held) error {

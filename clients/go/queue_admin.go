@@ -23,6 +23,7 @@ type QueueSettings struct {
 	UniqueFor        *time.Duration // see [UniqueFor]
 	Paused           *bool
 	KeepResult       *time.Duration // how long a done task is remembered with its result; not at all by default
+	Open             *bool          // Any put directly below the queue's name is a task. A new queue is closed by default.
 }
 
 // QueueDescription is the state of a queue.
@@ -135,6 +136,9 @@ func (s QueueSettings) fields() (wire.Fields, error) {
 	}
 	if s.Paused != nil {
 		fields["paused"] = *s.Paused
+	}
+	if s.Open != nil {
+		fields["open"] = *s.Open
 	}
 	return fields, firstError(setCount("attempts", "Attempts", s.Attempts, 1, limits.TaskAttemptsMax),
 		setCount("running_max", "RunningMax", s.RunningMax, 0, math.MaxInt32),
@@ -299,6 +303,7 @@ type queueAnswer struct {
 		UniqueFor        *wire.Int `json:"unique_for_ms"`
 		Paused           *bool
 		KeepResult       *wire.Int `json:"keep_result_ms"`
+		Open             *bool
 	}
 }
 
@@ -312,7 +317,8 @@ func (a queueAnswer) convert() (string, QueueDescription) {
 	s := a.Settings
 	queue := QueueDescription{Name: a.Name, Waiting: int(a.Waiting), Running: int(a.Running), Later: int(a.Later), Dead: int(a.Dead),
 		Workers: int(a.Workers), Oldest: a.Oldest.Duration(), Settings: QueueSettings{s.Attempts, duration(s.Backoff),
-			duration(s.BackoffMax), s.RunningMax, s.StartsPerSecond, s.RunningPerKeyMax, duration(s.UniqueFor), s.Paused, duration(s.KeepResult)}}
+			duration(s.BackoffMax), s.RunningMax, s.StartsPerSecond, s.RunningPerKeyMax, duration(s.UniqueFor), s.Paused,
+			duration(s.KeepResult), s.Open}}
 	if a.Longest != nil {
 		_, longest := a.Longest.convert()
 		queue.Longest = &longest

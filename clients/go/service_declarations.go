@@ -114,7 +114,11 @@ func (d declarer) declareQueue(queue string, settings QueueSettings) error {
 	if err == nil && fields["paused"] == true {
 		// A declaration never pauses, but a new queue can begin paused.
 		err = d.tolerate(queue, d.declare(d.active, queue, func() error {
-			_, err := d.client.CreateQueue(d.active, queue, QueueSettings{Paused: settings.Paused})
+			first := QueueSettings{Paused: settings.Paused}
+			if fields["open"] == true {
+				first.Open = settings.Open
+			}
+			_, err := d.client.CreateQueue(d.active, queue, first)
 			return err
 		}))
 	}

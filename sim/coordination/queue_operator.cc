@@ -5,6 +5,7 @@
 #include "api/admission/alarms.h"
 #include "conclave/v1/cluster.pb.h"
 #include "coordination/work/pool_records.h"
+#include "coordination/work/queue_records.h"
 #include "sim/coordination/queue_workload.h"
 #include "sim/node/node_cluster.h"
 
@@ -39,12 +40,21 @@ void QueueOperator::do_random_action() {
   const size_t node = cluster.pick_server();
   if (random_.coin()) ask_for_outcome({queue, draw_task(context_.knobs, random_)});
   if (draw >= 5) {
+    // A put that overtakes this keeps the workers away, until the next one comes.
+    if (!context_.idle.keys().contains(coordination::queue_key(queue)) || random_.chance(1, 4)) open_queue(queue);
     cluster.put(node, coordination::item_key(queue, task), NodeCheck::kRepeatableValuePrefix + cluster.next_value());
   } else if (draw == 4) {
     cluster.erase(node, coordination::item_key(queue, task));
   } else {
     call_queue_method(node, queue, task);
   }
+}
+
+void QueueOperator::open_queue(const std::string& queue) {
+  v1::CreateQueue request;
+  request.set_name(queue);
+  request.mutable_settings()->set_open(true);
+  context_.cluster.call(context_.cluster.pick_server(), "/conclave.v1.Queues/Create", request);
 }
 
 void QueueOperator::call_queue_method(size_t node, const std::string& queue, const std::string& task) {
@@ -115,6 +125,7 @@ v1::QueueSettings QueueOperator::draw_settings() {
   if (changes()) settings.set_running_per_key_max(kLimitsPerKey[random_.below(kLimitsPerKey.size())]);
   if (changes()) settings.set_unique_for_ms(random_.coin() ? 0 : random_.below(5000));
   if (random_.coin()) settings.set_keep_result_ms(random_.chance(1, 4) ? 0 : random_.below(kSimulatedKeepResultMsMax));
+  if (changes()) settings.set_open(random_.chance(3, 4));
   if (random_.coin()) settings.set_paused(random_.chance(1, 5));
   return settings;
 }

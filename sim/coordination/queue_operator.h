@@ -20,6 +20,7 @@ class QueueOperator {
  private:
   void schedule_action();
   void do_random_action();
+  void open_queue(const std::string& queue);
   void call_queue_method(size_t node, const std::string& queue, const std::string& task);
   void ask_for_outcome(const AttachmentCheck::Name& name);
   [[nodiscard]] v1::QueueSettings draw_settings();

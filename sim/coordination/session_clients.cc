@@ -134,7 +134,11 @@ void SessionClients::delete_claim_or_session() {
       context_.cluster.revoke(node, LeaseId(owner.id()));
     } else if (const auto held = owner.draw_held_claim()) {
       ++context_.result.counts["claims deleted by hand"];
-      context_.cluster.erase(node, ClaimHistory::key_of(held->name, owner.id()));
+      v1::ForceReleaseLock request;
+      request.set_name(held->name);
+      request.set_token(held->token);
+      request.set_now(true);
+      context_.cluster.call(node, "/conclave.v1.Locks/ForceRelease", request);
     }
   }
   context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanManualDeletionInterval),
@@ -213,6 +217,11 @@ void SessionClients::delete_everything() {
       v1::DeleteQueue request;
       request.set_name(key.substr(kQueueKeyPrefix.size()));
       cluster.call(cluster.pick_server(), "/conclave.v1.Queues/Delete", request);
+      // A closed queue keeps its tasks, and cannot be deleted with them.
+      v1::UpdateQueue opening;
+      opening.set_name(request.name());
+      opening.mutable_settings()->set_open(true);
+      cluster.call(cluster.pick_server(), "/conclave.v1.Queues/Update", opening);
     } else if (key.starts_with(kPoolKeyPrefix)) {
       v1::DeletePool request;
       request.set_name(key.substr(kPoolKeyPrefix.size()));
@@ -228,6 +237,10 @@ void SessionClients::delete_everything() {
       queues_with_done_names.insert(name->first);
   }
   for (const std::string& queue : queues_with_done_names) {
+    v1::CreateQueue deleted;
+    deleted.set_name(queue);
+    deleted.mutable_settings()->set_open(true);
+    cluster.call(cluster.pick_server(), "/conclave.v1.Queues/Create", deleted);
     v1::PurgeQueue request;
     request.set_queue(queue);
     request.set_forget_done(true);

@@ -7,6 +7,8 @@
 #include <string>
 #include <vector>
 
+#include "base/feature_levels.h"
+#include "base/reasons.h"
 #include "conclave/v1/session.pb.h"
 #include "coordination/common/recipe.h"
 #include "etcd/rpc.pb.h"
@@ -92,6 +94,10 @@ class NestedNames final : public Workload {
     if (healed_at_ == kNever && random_.chance(1, 20)) break_claim(*holders_[random_.below(holders_.size())]);
     if (random_.chance(1, 20)) overwrite_claim(*holders_[random_.below(holders_.size())]);
     if (random_.chance(1, 20)) delete_abandoned_claims();
+    if (do_names_have_owners()) {
+      delete_claim(*holders_[random_.below(holders_.size())]);
+      if (random_.chance(1, 10)) race_declaration();
+    }
     context_.world.scheduler().schedule(context_.world.now() + milliseconds(20), [this] { step(); });
   }
 
@@ -156,6 +162,48 @@ class NestedNames final : public Workload {
     cluster_.call(node, "/etcdserverpb.KV/Put", request, count_if_ok("leases taken away"));
   }
 
+  // The level only rises, so whatever is sent from now on meets its rules.
+  [[nodiscard]] bool do_names_have_owners() {
+    const size_t leader = cluster_.leader();
+    return leader != SIZE_MAX && cluster_.server(leader)->replica()->feature_level() >= kNameOwnersFeatureLevel;
+  }
+
+  // The victim need not hold anything yet, so the delete also reaches servers that have not seen its grant.
+  void delete_claim(const NameHolder& victim) {
+    if (victim.role.kind == HolderRole::Kind::kEtcdLock || victim.lease == 0) return;
+    const bool is_member = victim.role.kind == HolderRole::Kind::kMember;
+    etcdserverpb::DeleteRangeRequest request;
+    request.set_key(is_member ? fmt::format("{}/m{}", victim.role.name, victim.lease)
+                              : coordination::claim_key(victim.role.name, LeaseId(victim.lease)));
+    if (is_member || random_.coin()) request.set_range_end(request.key() + '\1');
+    cluster_.call(cluster_.pick_server(), "/etcdserverpb.KV/DeleteRange", request,
+                  [this, key = request.key()](const NodeResponse& answer) {
+                    context_.result.counts["deletes refused"] += answer.reason == reason::kNameTaken ? 1 : 0;
+                    if (answer.is_ok() && parse_answer<etcdserverpb::DeleteRangeResponse>(answer.message).deleted() > 0)
+                      cluster_.check().report_violation(fmt::format("a delete has taken {} from its session", key));
+                  });
+  }
+
+  // Stores a record and declares a queue over it, on two servers at once. At most one of the two may succeed.
+  void race_declaration() {
+    const std::string name = "a/raced" + cluster_.next_value();
+    const auto on_answer = [this, name, successes = std::make_shared<int>(0)](const char* winner) {
+      return [this, name, successes, winner](const NodeResponse& answer) {
+        if (!answer.is_ok()) return;
+        ++context_.result.counts[winner];
+        if (++*successes == 2) cluster_.check().report_violation(fmt::format("the queue {} has taken a record", name));
+      };
+    };
+    v1::CreateQueue request;
+    request.set_name(name);
+    cluster_.call(cluster_.pick_server(), "/conclave.v1.Queues/Create", request, on_answer("races won by the queue"));
+    const std::string key = name + (random_.coin() ? "/record" : ".dead/record");
+    context_.world.scheduler().schedule(context_.world.now() + random_.exponential(milliseconds(10)),
+                                        [this, key, done = on_answer("races won by the put")] {
+                                          cluster_.put(cluster_.pick_server(), key, "", {}, done);
+                                        });
+  }
+
   // An etcd client's claim without a lease stays, so the operator deletes it once that client has stopped.
   void delete_abandoned_claims() {
     for (const auto& [key, job] : std::map(overwritten_)) {
@@ -218,7 +266,8 @@ void add_names_suite() {
              .expected_counts = {"batches of older keys", "clashes refused", "deaf holders broken", "leases taken away",
                                  "puts of claims", "tasks put", "terms broken", "willing holders broken",
                                  "deaf holders broken by deploy", "terms broken by deploy",
-                                 "willing holders broken by guest", "sessions broken", "sessions broken by deploy"},
+                                 "willing holders broken by guest", "sessions broken", "sessions broken by deploy",
+                                 "deletes refused", "races won by the put", "races won by the queue"},
              .default_last_seed = 100});
 }
 

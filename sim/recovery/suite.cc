@@ -111,6 +111,7 @@ class RecoveryRun final : private env::Clock {
     region_->call(server, "/conclave.v1.Pools/Create", pool.SerializeAsString());
     v1::CreateQueue queue;
     queue.set_name(kRecoveryQueue);
+    queue.mutable_settings()->set_open(true);
     region_->call(server, "/conclave.v1.Queues/Create", queue.SerializeAsString());
     etcdserverpb::PutRequest put;
     const bool is_item = random_.coin();

@@ -154,6 +154,10 @@ class ScheduleOperator final : public Workload {
     call("/conclave.v1.Queues/Retry", request);
   }
   void finish_tasks() {
+    v1::UpdateQueue opening;
+    opening.set_name(std::string(kScheduledQueue));
+    opening.mutable_settings()->set_open(true);
+    call("/conclave.v1.Queues/Update", opening);
     etcdserverpb::DeleteRangeRequest request;
     request.set_key(fmt::format("{}/", kScheduledQueue));
     request.set_range_end(fmt::format("{}0", kScheduledQueue));

@@ -9,6 +9,7 @@
 #include <google/protobuf/util/json_util.h>
 
 #include "client/core/session_operations.h"
+#include "etcd/rpc.pb.h"
 #include "sim/node/node_cluster.h"
 
 namespace conclave::sim {
@@ -180,6 +181,22 @@ void VectorRecorder::return_an_item(bool only_if_recalled) {
   for (json& action : actions) call(std::move(action));
 }
 
+void VectorRecorder::break_claim(const std::string& name, int64_t session) {
+  etcdserverpb::RangeRequest claim;
+  claim.set_key(fmt::format("{}/{:x}", name, session));
+  cluster_.call(cluster_.pick_server(), "/etcdserverpb.KV/Range", claim,
+                [&cluster = cluster_, name](const NodeResponse& answer) {
+                  if (!answer.is_ok()) return;
+                  const auto found = parse_answer<etcdserverpb::RangeResponse>(answer.message);
+                  if (found.kvs().empty()) return;
+                  v1::ForceReleaseLock request;
+                  request.set_name(name);
+                  request.set_token(found.kvs(0).create_revision());
+                  request.set_now(true);
+                  cluster.call(cluster.pick_server(), "/conclave.v1.Locks/ForceRelease", request);
+                });
+}
+
 void VectorRecorder::disturb() {
   const uint64_t draw = random_.below(20);
   const int64_t session = player_.core().id();
@@ -187,7 +204,7 @@ void VectorRecorder::disturb() {
     if (link_ != nullptr) link_->break_connection();
   } else if (draw < 17) {
     const std::string name = draw < 11 ? "election" : fmt::format("lock{}", random_.below(3));
-    cluster_.erase(cluster_.pick_server(), fmt::format("{}/{:x}", name, session));
+    break_claim(name, session);
   } else if (draw < 19) {
     unreachable_until_ = world_.now() + random_.between(Duration(), 2 * ttl_);
   } else {

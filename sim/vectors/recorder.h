@@ -51,6 +51,7 @@ class VectorRecorder final : public SessionLink::Client, public std::enable_shar
   void acquire();
   void end_a_claim();
   void return_an_item(bool only_if_recalled);
+  void break_claim(const std::string& name, int64_t session);
   void disturb();
 
   void connect();

@@ -16,6 +16,7 @@ void create_fleet_queue(Fleet& fleet, const v1::QueueSettings& settings = {}) {
   v1::CreateQueue request;
   request.set_name(kFleetQueue);
   *request.mutable_settings() = settings;
+  request.mutable_settings()->set_open(true);
   (void)fleet.call<v1::QueueCreated>("/conclave.v1.Queues/Create", request);
 }
 

@@ -32,7 +32,7 @@ conclave_test(api_test
     auth/access_test.cc call/logins_test.cc native/groups_test.cc native/inspection_test.cc native/names_test.cc native/operators_test.cc native/pools_test.cc
     native/queues_test.cc native/session_events_test.cc native/session_streams_test.cc native/sessions_test.cc
     json/batch_test.cc json/plain_json_test.cc native/schedules_test.cc
-    native/declarations_test.cc namespaces/team_sessions_test.cc
+    native/declarations_test.cc native/name_matrix_test.cc namespaces/team_sessions_test.cc
   DEPENDS conclave_api_checks)
 conclave_test(teams_test
   SOURCES admission/admission_test.cc admission/turns_test.cc namespaces/greedy_test.cc namespaces/intruder_test.cc

@@ -126,7 +126,7 @@ async function errorsPanel(name) {
 }
 
 /** @param {Queue} queue */
-function settingsOf({ settings = {} }) {
+function settingsOf({ settings = {}, is_open: isOpen }) {
 	const backoffMs = toNumber(settings.backoff_ms ?? DEFAULT_BACKOFF_MS);
 	const backoffMaxMs = settings.backoff_max_ms ?? Math.max(backoffMs, DEFAULT_BACKOFF_MAX_MS);
 	/** @param {number} [most] */
@@ -137,6 +137,7 @@ function settingsOf({ settings = {} }) {
 		Backoff: `${exactDuration(backoffMs)} to ${exactDuration(backoffMaxMs)}`,
 		'Unique for': toNumber(settings.unique_for_ms) ? exactDuration(settings.unique_for_ms) : muted('off'),
 		'Results kept': toNumber(settings.keep_result_ms) ? exactDuration(settings.keep_result_ms) : muted('off'),
+		'Plain puts': isOpen ? 'are tasks' : muted('refused'),
 		'Max running': limit(settings.running_max),
 		'Max per key': limit(settings.running_per_key_max),
 		'Starts/s': limit(settings.starts_per_second),

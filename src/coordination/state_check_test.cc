@@ -169,7 +169,7 @@ class RandomRun {
     v1::PoolSettings settings;
     settings.set_delay_ms(one_of({0U, 700U}));
     settings.set_rejoin_ms(one_of({0U, 2000U}));
-    if (!view.get(pool_key("p"))) return apply(encode_create_pool("p", settings));
+    if (!view.get(pool_key("p"))) return apply(encode_create_pool(view, "p", settings));
     switch (below(12)) {
       case 0:
         return apply(encode_delete_pool(view, "p"));

@@ -126,6 +126,22 @@ Problems queue_problems(const v1::QueueDescription& queue, int64_t long_wait_ms)
                     queue.name()),
         "A task that has used up its attempts stays, and is tried again. Use a queue of another name."));
   }
+  if (queue.dead_letters_are_a_pool()) {
+    problems.push_back(make_problem(
+        subject, kWarning, "no_dead_letters",
+        fmt::format("the queue '{0}' can have no dead tasks, because {0}.dead is a pool", queue.name()),
+        "A task that has used up its attempts stays, and is tried again. Give the pool or the queue another name."));
+  }
+  if (queue.must_choose_openness()) {
+    problems.push_back(make_problem(
+        subject, kNote, "queue_open_by_default",
+        fmt::format("the queue '{}' is from an earlier release, so any key that is put directly below its name runs as "
+                    "a task and is deleted; this server has seen {} there since it started",
+                    queue.name(), format_count(queue.plain_puts(), "such put")),
+        fmt::format("If no program enqueues by a put or a transaction: `conclave queue set --closed {0}`. Otherwise: "
+                    "`conclave queue set --open {0}`.",
+                    quote_final_argument(queue.name()))));
+  }
   if (queue.workers_without_permission() > 0) {
     problems.push_back(
         make_problem(subject, kWarning, "workers_lack_permission",

@@ -78,6 +78,7 @@ class View {
                                   const std::function<bool(ByteView key, const Record&)>& visit) const = 0;
   [[nodiscard]] virtual const Session* session(SessionId id) const = 0;
   [[nodiscard]] virtual const Namespaces& namespaces() const = 0;
+  [[nodiscard]] virtual const ClosedQueues& closed_queues() const = 0;
 };
 
 // The changes made by one log entry. Valid only during Observer::on_applied().
@@ -126,6 +127,7 @@ class KeyspaceView final : public View {
                           const std::function<bool(ByteView key, const Record&)>& visit) const override;
   [[nodiscard]] const Session* session(SessionId id) const override { return keyspace_.session(id); }
   [[nodiscard]] const Namespaces& namespaces() const override { return keyspace_.namespaces(); }
+  [[nodiscard]] const ClosedQueues& closed_queues() const override { return keyspace_.tables().closed_queues(); }
 
  private:
   const Keyspace& keyspace_;

@@ -4,8 +4,11 @@
 #include <optional>
 #include <utility>
 
+#include <fmt/format.h>
+
 #include "api/etcd/measured_read.h"
 #include "base/mark.h"
+#include "coordination/common/refusal.h"
 #include "keyspace/commands/validate.h"
 #include "keyspace/store/txn_read.h"
 
@@ -44,11 +47,10 @@ class WriteCall : public Base {
   [[nodiscard]] virtual bool try_serve_locally(ByteView) { return false; }
   virtual void on_write_validated(ByteView) {}
   void applied(const keyspace::Reply& reply) override {
-    if (reply.error != ErrorId::kNone) {
-      fail(reply.error);
-    } else {
-      answer(this->context().response(reply.revision, reply.body));
-    }
+    if (reply.error == ErrorId::kNone) return answer(this->context().response(reply.revision, reply.body));
+    const std::optional<coordination::DetailedRefusal> conflict = coordination::name_conflict_of(reply);
+    if (!conflict) return fail(reply.error);
+    fail(conflict->code, fmt::format("{}: {}", conflict->reason, conflict->message));
   }
 
  private:

@@ -40,7 +40,15 @@ class QueueLoad final : public BenchLoad {
     }
   }
 
+  // The tasks come by plain puts, as those of etcd's clients would.
   void prepare(std::function<void()> ready) override {
+    v1::CreateQueue request;
+    request.set_name(queue_);
+    request.mutable_settings()->set_open(true);
+    context_.call(0, rpc::queues::kCreate.path, request.SerializeAsString(),
+                  [this, ready = std::move(ready)](bool /*ok*/, ByteView /*answer*/) { fill_queue(ready); });
+  }
+  void fill_queue(std::function<void()> ready) {
     for (size_t i = 0; i < streams_.size(); ++i) {
       streams_[i] = context_.channel(i).open(
           rpc::sessions::kSession.path,
@@ -206,7 +214,7 @@ class QueueLoad final : public BenchLoad {
     v1::DeleteQueue request;
     request.set_name(queue_);
     const auto on_answer = [this](const net::GrpcStatus& status, ByteView) {
-      // The queue does not exist until its first worker starts.
+      // The queue does not exist if the run was interrupted at once.
       is_deleted_ = status.ok() || client::reason_of(status) == client::reason::kNoQueue;
       if (is_deleted_) return context_.loop().stop();
       context_.loop().call_at(context_.now() + kDeleteRetryPause, [this] { delete_queue(); });

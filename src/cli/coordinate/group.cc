@@ -11,6 +11,7 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
+#include "base/claim_name.h"
 #include "cli/calls/with_client.h"
 #include "cli/coordinate/background_work.h"
 #include "cli/coordinate/group_join.h"
@@ -58,6 +59,14 @@ Outcome<> run_leave(const Arguments& arguments) {
     return failed(kNegativeResult, fmt::format("'{}' is not a member of '{}'", arguments.member, arguments.group));
   }
   const std::string key = arguments.group + "/" + arguments.member;
+  // The servers protect the claims of sessions, but must let etcd's clients delete their own.
+  if (is_named_after_lease(key, LeaseId(member->session))) {
+    return failed(
+        kNegativeResult,
+        fmt::format("'{}' is a claim on the lock or election '{}', so deleting it could make two holders",
+                    escape_controls(key), escape_controls(arguments.group)),
+        "use `conclave locks break`; if an etcd client has named a member after its lease, `conclave kv del`");
+  }
   RETURN_IF_ERROR(
       outcome_of(client.kv().commit({.when = {{.key = key, .create_revision = member->since}}, .erasures = {key}})));
   return {};

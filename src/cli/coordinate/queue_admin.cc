@@ -26,6 +26,8 @@ namespace {
 struct Arguments : QueueArguments {
   client::QueueSettings settings;
   bool paused = false;
+  bool is_open = false;
+  bool is_closed = false;
   bool all = false;
   bool dead = false;
   bool keeps_names = false;
@@ -71,7 +73,14 @@ double parse_start_rate(const std::string& typed) {
   return *rate;
 }
 
-void add_settings_flags(const Command& verb, client::QueueSettings& settings) {
+client::QueueSettings given_settings(const Arguments& arguments) {
+  client::QueueSettings settings = arguments.settings;
+  if (arguments.is_open || arguments.is_closed) settings.open = arguments.is_open;
+  return settings;
+}
+
+void add_settings_flags(const Command& verb, Arguments& arguments) {
+  client::QueueSettings& settings = arguments.settings;
   add_number_setting<uint32_t>(
       verb, "--attempts", settings.attempts, [](uint32_t number) { return number >= 1 && number <= 1000; },
       "a whole number from 1 to 1000", "the failure that moves a task to QUEUE.dead (default 10)");
@@ -98,10 +107,14 @@ void add_settings_flags(const Command& verb, client::QueueSettings& settings) {
        {"--running-max", "--starts-per-second", "--running-per-key-max", "--unique-for", "--keep-result"}) {
     verb.allow_none(flag);
   }
+  verb.add_switch("--open", arguments.is_open,
+                  "run every key directly below QUEUE/ as a task, whoever has put it, and then delete it");
+  verb.add_switch("--closed", arguments.is_closed, "refuse plain puts there (the default for a new queue)");
+  verb.forbid_together("--open", "--closed");
 }
 
 Outcome<> run_create(const Arguments& arguments, client::Client& client) {
-  client::QueueSettings settings = arguments.settings;
+  client::QueueSettings settings = given_settings(arguments);
   if (arguments.paused) settings.paused = true;
   const auto created = client.create_queue(arguments.queue, settings);
   if (!created) return std::unexpected(settings_failure(created.error(), arguments));
@@ -114,9 +127,9 @@ Outcome<> run_create(const Arguments& arguments, client::Client& client) {
 }
 
 Outcome<> run_set(const Arguments& arguments, client::Client& client) {
-  const client::QueueSettings& given = arguments.settings;
+  const client::QueueSettings given = given_settings(arguments);
   if (!given.attempts && !given.backoff && !given.backoff_max && !given.running_max && !given.starts_per_second &&
-      !given.running_per_key_max && !given.unique_for && !given.keep_result) {
+      !given.running_per_key_max && !given.unique_for && !given.keep_result && !given.open) {
     return failed(kUsage, "give a setting to change", "`conclave queue set --help` lists them");
   }
   const auto settings = client.update_queue(arguments.queue, given);
@@ -225,8 +238,10 @@ void add_error_flag(const Command& verb, Arguments& arguments, const std::string
 }
 
 Outcome<> run_delete(const Arguments& arguments, client::Client& client) {
+  const auto before = client.describe_queue(arguments.queue);
   RETURN_IF_ERROR(outcome_of(client.delete_queue(arguments.queue)));
-  fmt::print("deleted queue '{}'; the tasks' keys are kept\n", escape_controls(arguments.queue));
+  fmt::print("deleted queue '{}'{}\n", escape_controls(arguments.queue),
+             before && before->is_open ? "; the tasks' keys are kept" : "");
   return {};
 }
 
@@ -254,17 +269,18 @@ std::string describe_settings(const client::QueueSettings& settings) {
   add_number("--running-per-key-max", settings.running_per_key_max);
   if (settings.unique_for != std::chrono::milliseconds(0)) add_time("--unique-for", settings.unique_for);
   add_time("--keep-result", settings.keep_result);
+  if (settings.open) flags.emplace_back(*settings.open ? "--open" : "--closed");
   return fmt::format("{}", fmt::join(flags, " "));
 }
 
 void add_queue_settings_verbs(const Command& queue) {
   const auto arguments = std::make_shared<Arguments>();
   const Command create = add_verb(queue, arguments, "create", "create a queue, with or without settings", &run_create);
-  add_settings_flags(create, arguments->settings);
+  add_settings_flags(create, *arguments);
   create.add_switch("--paused", arguments->paused, "hand out no task until `conclave queue resume`");
   add_settings_flags(
       add_verb(queue, arguments, "set", "change a queue's settings, even while workers are running", &run_set),
-      arguments->settings);
+      *arguments);
   add_verb(queue, arguments, "pause", "start no more tasks; running ones continue, and tasks can still be put",
            &run_pause);
   add_verb(queue, arguments, "resume", "resume a paused queue", &run_resume);
@@ -289,7 +305,8 @@ void add_queue_cleanup_verbs(const Command& queue) {
   add_error_flag(purge, *arguments,
                  "with --dead, delete only those whose error contains this text; it counts them and asks first");
   purge.add_switch("-y,--yes", arguments->skips_confirmation, "do not ask first; --error needs it outside a terminal");
-  add_verb(queue, arguments, "delete", "delete a queue that has no workers; the tasks' keys are kept", &run_delete);
+  add_verb(queue, arguments, "delete",
+           "delete a queue that has no workers and no tasks; an open one leaves its tasks as plain keys", &run_delete);
 }
 
 }  // namespace conclave::cli

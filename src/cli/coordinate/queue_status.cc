@@ -51,6 +51,7 @@ Json settings_json(const client::QueueSettings& settings) {
   if (settings.running_per_key_max) fields.set({"running_per_key_max", json_number(*settings.running_per_key_max)});
   if (settings.unique_for) fields.set({"unique_for_ms", json_number(settings.unique_for->count())});
   if (settings.keep_result) fields.set({"keep_result_ms", json_number(settings.keep_result->count())});
+  if (settings.open) fields.set({"open", *settings.open});
   return fields;
 }
 
@@ -73,6 +74,7 @@ Json queue_json(const client::QueueDescription& queue) {
                               {"wait_message", queue.wait_message},
                               {"oldest_ms", json_number(queue.oldest.count())},
                               {"paused", is_paused(queue)},
+                              {"open", queue.is_open},
                               {"settings", settings_json(queue.settings)}});
   if (queue.longest) fields.set({"longest", task_json(*queue.longest)});
   return fields;

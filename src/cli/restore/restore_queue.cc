@@ -81,6 +81,9 @@ Outcome<> QueueRestore::pause(const std::string& queue) {
   if (const auto found = saved_.queues.find(queue); found != saved_.queues.end())
     *create.mutable_settings() = found->second;
   create.mutable_settings()->set_paused(true);
+  // A queue that exists stays open or closed. A closed one takes these transactions, which compare its declaration.
+  ASSIGN_OR_RETURN(const mvccpb::KeyValue live, calls_.get(declaration_key_of(queue)));
+  if (live.mod_revision() != 0 || !create.settings().open()) create.mutable_settings()->clear_open();
   ASSIGN_OR_RETURN(const Answer answer, calls_.try_call(rpc::queues::kCreate, create));
   if (!is_refused_with(answer, reason::kQueueDiffers)) RETURN_IF_ERROR(calls_.parse<v1::QueueCreated>(answer));
   v1::UpdateQueue update;

@@ -74,7 +74,11 @@ std::expected<void, Error> enqueue_once(Client& client, const std::string& lock,
   if (*done) return {};
   // A plain put would neither declare the queue nor notice a pool of its name. Other errors must not hold up the task.
   const auto declared = client.create_queue(queue);
-  if (!declared && (declared.error().reason == reason::kIsAPool || declared.error().reason == reason::kInvalidRequest))
+  const auto is_refused_with = [&declared](std::string_view why) {
+    return !declared && declared.error().reason == why;
+  };
+  if (is_refused_with(reason::kIsAPool) || is_refused_with(reason::kNameTaken) ||
+      is_refused_with(reason::kInvalidRequest))
     return std::unexpected(declared.error());
   // If this process dies with the lock, the others should still be in time for the period.
   const auto ttl = std::clamp<std::chrono::milliseconds>((record.end() - record.start()) / 2, 2s, 10s);

@@ -28,6 +28,7 @@ std::expected<void, Error> fill(v1::QueueSettings& out, const QueueSettings& set
   if (settings.starts_per_second) out.set_starts_per_second(*settings.starts_per_second);
   if (settings.running_per_key_max) out.set_running_per_key_max(*settings.running_per_key_max);
   if (settings.unique_for) out.set_unique_for_ms(static_cast<uint64_t>(settings.unique_for->count()));
+  if (settings.open) out.set_open(*settings.open);
   if (settings.paused) out.set_paused(*settings.paused);
   if (settings.keep_result) out.set_keep_result_ms(static_cast<uint64_t>(settings.keep_result->count()));
   return {};
@@ -42,6 +43,7 @@ QueueSettings settings_of(const v1::QueueSettings& settings) {
   if (settings.has_starts_per_second()) out.starts_per_second = settings.starts_per_second();
   if (settings.has_running_per_key_max()) out.running_per_key_max = settings.running_per_key_max();
   if (settings.has_unique_for_ms()) out.unique_for = std::chrono::milliseconds(settings.unique_for_ms());
+  if (settings.has_open()) out.open = settings.open();
   if (settings.has_paused()) out.paused = settings.paused();
   if (settings.has_keep_result_ms()) out.keep_result = std::chrono::milliseconds(settings.keep_result_ms());
   return out;
@@ -87,6 +89,7 @@ QueueDescription description_of(const v1::QueueDescription& queue) {
                        .failing_for = std::chrono::milliseconds(queue.failing_for_ms())};
   for (const v1::ErrorCount& count : queue.errors())
     out.errors.push_back({.error = count.error(), .tasks = count.tasks(), .dead = count.dead()});
+  out.is_open = queue.is_open();
   if (queue.has_longest()) out.longest = description_of(queue.longest());
   return out;
 }

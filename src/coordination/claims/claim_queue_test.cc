@@ -59,6 +59,7 @@ class CountingView final : public keyspace::View {
                           const std::function<bool(ByteView, const keyspace::Record&)>&) const override {}
   const keyspace::Session* session(SessionId id) const override { return view_.session(id); }
   const keyspace::Namespaces& namespaces() const override { return view_.namespaces(); }
+  const keyspace::ClosedQueues& closed_queues() const override { return view_.closed_queues(); }
   mutable int oldest_lookups = 0;
 
  private:

@@ -118,6 +118,10 @@ CommandBuilder& CommandBuilder::if_no_group(ByteView prefix) {
   append_guard(static_cast<uint8_t>(Guard::Kind::kNoGroup), prefix, 0);
   return *this;
 }
+CommandBuilder& CommandBuilder::if_no_plain_child(ByteView prefix) {
+  append_guard(static_cast<uint8_t>(Guard::Kind::kNoPlainChild), prefix, 0);
+  return *this;
+}
 CommandBuilder& CommandBuilder::if_record_written_at(ByteView key, LogIndex index) {
   append_guard(static_cast<uint8_t>(Guard::Kind::kRecordVersion), key, index.value());
   return *this;

@@ -28,6 +28,8 @@ class CommandBuilder {
   // These two are about the leased keys directly below the prefix.
   CommandBuilder& if_no_claim_created_after(ByteView prefix, Revision revision);
   CommandBuilder& if_no_group(ByteView prefix);
+  // If a key without a lease lies directly below the prefix, the command fails with kPlainKeyBelowName.
+  CommandBuilder& if_no_plain_child(ByteView prefix);
   // Requires that the record was last written at this log index. Index zero requires that the record does not exist.
   CommandBuilder& if_record_written_at(ByteView key, LogIndex index);
   CommandBuilder& if_lease_exists(LeaseId lease);

@@ -1,7 +1,10 @@
 #include "coordination/common/refusal.h"
 
+#include <fmt/format.h>
+
 #include "base/to_text.h"
 #include "conclave/v1/session.pb.h"
+#include "keyspace/commands/execution.h"
 
 namespace conclave::coordination {
 
@@ -67,6 +70,49 @@ Refusal refusal_of(ErrorId error) {
   }
 }
 
+std::optional<DetailedRefusal> name_conflict_of(const keyspace::Reply& reply) {
+  const auto refusal = [&reply](fmt::format_string<std::string, std::string> text) {
+    const ByteView key = reply.body;
+    return DetailedRefusal{reason::kNameTaken,
+                           fmt::format(text, to_short_text(key), to_short_text(key.substr(0, reply.owner_size)))};
+  };
+  switch (reply.error) {
+    case ErrorId::kKeyWouldTakeLock:
+      return refusal(
+          "with a lease, '{0}' would displace the holder of the lock or election '{1}'; delete the key first");
+    case ErrorId::kPutWouldAlterClaim:
+      return refusal(
+          "'{0}' is a claim on the lock or election '{1}', so a put must keep its lease, and the value of a shared "
+          "lock");
+    case ErrorId::kPutBelowQueue:
+      return refusal(
+          "'{0}' would be a task of the queue '{1}', which would run and delete it: store data below another name, or "
+          "enqueue the task. If every put there is meant as a task, run `conclave queue set {1} --open`");
+    case ErrorId::kPutWouldExpelMember:
+      return refusal(
+          "'{0}' is a member of the group '{1}', and a put that changes its lease would expel it: use another key, or "
+          "delete this one first");
+    case ErrorId::kWouldDeleteClaim:
+      return refusal(
+          "'{0}' is a claim on the lock or election '{1}', so deleting it could make two holders; nothing was deleted: "
+          "leave that key out, give the lock a name outside the prefix, or use `conclave locks break {1}`");
+    case ErrorId::kWouldExpelMember:
+      return refusal(
+          "'{0}' is a live member of the group '{1}'; nothing was deleted: narrow the prefix, or remove the member "
+          "with `conclave group leave`");
+    case ErrorId::kWouldDeleteTask:
+      return refusal(
+          "'{0}' is a task of the queue '{1}', and would count as done; nothing was deleted: narrow the prefix, or "
+          "first run `conclave queue purge {1}`, with --dead for dead tasks");
+    case ErrorId::kPlainKeyBelowName:
+      return refusal(
+          "plain keys lie below '{1}/', such as '{0}', and the queue would take them for its own and delete them: give "
+          "it another name. If they are tasks, declare the queue with `conclave queue create --open`");
+    default:
+      return std::nullopt;
+  }
+}
+
 Refusal retryable_refusal_of(ErrorId error) {
   const Refusal refusal = refusal_of(error);
   if (refusal.reason == reason::kOverloaded || refusal.reason == reason::kNoSpace) return refusal;
@@ -83,6 +129,10 @@ v1::Error native_error(keyspace::GrpcCode code, std::string_view reason, std::st
 
 v1::Error native_error(const Refusal& refusal) {
   return native_error(refusal.code, refusal.reason, refusal.message);
+}
+
+v1::Error native_error(const DetailedRefusal& refusal) {
+  return native_error(refusal.view());
 }
 
 v1::Error native_error(keyspace::ErrorId error) {

@@ -5,6 +5,7 @@
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
 #include "coordination/lock/lock_operations.h"
+#include "coordination/names/name_owners.h"
 
 namespace conclave::coordination {
 namespace {
@@ -51,8 +52,9 @@ Outcome CampaignOperation::on_applied(const OperationContext& context, bool repe
 }
 
 Outcome CampaignOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
-  if (guard > 1) return kNameOfGroup;
-  return refuse_second_claim(backend_.view(), context.names.front(), context.session);
+  if (guard <= 1) return refuse_second_claim(backend_.view(), context.names.front(), context.session);
+  if (const auto refusal = refusal_of_claim(backend_.view(), context.names.front())) return *refusal;
+  return Replan{};
 }
 
 // ---- Proclaim ----

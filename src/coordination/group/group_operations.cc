@@ -4,10 +4,8 @@
 
 #include "base/key_layout.h"
 #include "base/mark.h"
-#include "coordination/claims/holders.h"
-#include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
-#include "coordination/common/timer_record.h"
+#include "coordination/names/name_owners.h"
 #include "coordination/work/pool_records.h"
 
 namespace conclave::coordination {
@@ -27,13 +25,6 @@ GroupAndMember group_and_member_of(const v1::SessionRequest& request) {
   if (request.has_join()) return {request.join().group(), request.join().member(), request.join().value()};
   if (request.has_update()) return {request.update().group(), request.update().member(), request.update().value()};
   return {request.leave().group(), request.leave().member(), kNone};
-}
-
-// A lock's name cannot be used for a group, because waiters would mistake the members for holders.
-bool is_claimed(const keyspace::View& view, ByteView name) {
-  const std::optional<keyspace::KeyValue> oldest = owner_of(view, name);
-  return oldest && (is_on_original_lease(*oldest) || view.system_record(claim_record_key(oldest->key)) != nullptr ||
-                    view.system_record(lock_delay_timer_key(oldest->lease)) != nullptr);
 }
 
 bool is_pool_worker(const keyspace::View& view, const v1::Join& join) {
@@ -88,13 +79,9 @@ Plan JoinOperation::plan(const OperationContext& context) {
   if (!is_member && members().count_of(context.session) >= kMembershipsPerSessionMax) {
     return Refusal{kFailedPrecondition, reason::kTooManyGroups, "a session is a member of at most 1,024 groups"};
   }
-  const bool is_kept = own && !own->lease.is_set();
-  if (is_kept || (!is_member && is_claimed(view, join.group()))) {
-    if (!context.is_state_current) return NeedsReadRound{};
-    return Refusal{kFailedPrecondition, reason::kNameTaken,
-                   is_kept ? "a key of that name exists without a lease, so it is not a member"
-                           : "the group's name is in use as a lock's or an election's"};
-  }
+  if (const auto refusal = refusal_to_overwrite(own, true)) return refuse_if_current(context, *refusal);
+  if (const auto refusal = is_member ? std::nullopt : refusal_of_member(view, join.group()))
+    return refuse_if_current(context, *refusal);
   if (own && !is_member && !join.if_free() && is_pool_worker(view, join)) {
     if (!context.is_state_current) return NeedsReadRound{};
     return Refusal{kFailedPrecondition, reason::kNameTaken,
@@ -111,6 +98,7 @@ Plan JoinOperation::plan(const OperationContext& context) {
   } else {
     command.if_create_revision(key, Revision());
   }
+  if (!is_member) require_no_claim(view, join.group(), command);
   command.put(key, join.value(), lease);
   return command;
 }
@@ -129,7 +117,7 @@ Outcome JoinOperation::on_applied(const OperationContext& context, bool) {
 }
 
 Outcome JoinOperation::on_guard_failed(const OperationContext&, uint64_t) {
-  return Replan{};  // the member's key changed after the command was planned
+  return Replan{};  // the member's key or the group changed after the command was planned
 }
 
 // ---- Update and Leave ----

@@ -109,6 +109,11 @@ class InspectionCall {
     if (!holds) fail(native_error(keyspace::GrpcCode::kInvalidArgument, reason::kInvalidRequest, error_message));
     return holds;
   }
+  // Ends the call and returns false if there is a refusal.
+  [[nodiscard]] bool check(const std::optional<DetailedRefusal>& refusal) {
+    if (refusal) fail(native_error(*refusal));
+    return !refusal;
+  }
   // Checks the fields that the requests for lists of names have in common.
   template <class Request>
   [[nodiscard]] bool check_page(const Request& request) {
@@ -132,6 +137,9 @@ class ReadModifyWriteCall : public InspectionCall {
 
  protected:
   virtual void done() {}
+  virtual void on_name_conflict(const keyspace::Reply& /*reply*/, const DetailedRefusal& conflict) {
+    fail(native_error(conflict));
+  }
   // If so, done() is called whatever has become of the command.
   [[nodiscard]] virtual bool may_skip_write() const { return false; }
   bool answers_refusal() final {
@@ -145,6 +153,8 @@ class ReadModifyWriteCall : public InspectionCall {
       if (++conflicts_ < kConflictsMax) return begin();
       fail(native_error(keyspace::GrpcCode::kResourceExhausted, reason::kOverloaded,
                         "others keep changing what this call needs: try again later"));
+    } else if (const std::optional<DetailedRefusal> conflict = name_conflict_of(reply)) {
+      on_name_conflict(reply, *conflict);
     } else if (reply.error != keyspace::ErrorId::kNone) {
       fail(native_error(reply.error));
     } else {

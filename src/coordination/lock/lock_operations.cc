@@ -7,6 +7,7 @@
 #include "coordination/claims/holders.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
+#include "coordination/names/name_owners.h"
 
 namespace conclave::coordination {
 namespace {
@@ -131,7 +132,7 @@ Plan AcquireOperation::plan(const OperationContext& context) {
       if (claims_.find(context.session, name) != nullptr) {
         return Refusal{kAlreadyExists, reason::kAlreadyHeld, "the session has a claim on that name"};
       }
-      if (const auto owner = owner_of(view, name); owner && is_group_member(view, *owner)) return kNameOfGroup;
+      if (const auto refusal = refusal_of_claim(view, name)) return *refusal;
       return Refusal{kAborted, reason::kWouldBlock, "the lock is held or has waiters"};
     }
   }
@@ -169,8 +170,7 @@ Outcome AcquireOperation::on_applied(const OperationContext& context, bool repea
 Outcome AcquireOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
   if (guard < context.names.size()) return refuse_second_claim(backend_.view(), context.names[guard], context.session);
   for (const std::string& name : context.names) {
-    const std::optional<keyspace::KeyValue> owner = owner_of(backend_.view(), name);
-    if (owner && is_group_member(backend_.view(), *owner)) return kNameOfGroup;
+    if (const auto refusal = refusal_of_claim(backend_.view(), name)) return *refusal;
   }
   // Of the claims that are tried together, one is created in each round. If the lock is shared, the rest may still fit.
   const uint32_t holders = std::min<uint32_t>(context.request.acquire().at_once(), kHolderLimitMax);

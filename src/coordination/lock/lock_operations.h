@@ -6,10 +6,6 @@
 
 namespace conclave::coordination {
 
-inline constexpr Refusal kNameOfGroup{
-    keyspace::GrpcCode::kFailedPrecondition, reason::kNameTaken,
-    "the name is in use as a group's, and a claim would wait for its members: choose another, such as NAME/leader"};
-
 // Says why a session cannot claim a name, given that it is a candidate already or the key of its claim exists.
 [[nodiscard]] Refusal refuse_second_claim(const keyspace::View& view, ByteView name, SessionId session);
 

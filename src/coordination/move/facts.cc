@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/key_layout.h"
+#include "coordination/names/name_owners.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/schedule/firing.h"
@@ -112,7 +113,11 @@ std::string_view add_declaration(const keyspace::View& state, const v1::Fact& fa
   if (state.get(rival)) return "a pool and a queue cannot have the same name";
   command.if_create_revision(rival, Revision());
   if (fact.has_queue()) {
-    command.put(queue_key(fact.name()), encode(fact.queue()), {});
+    // The tasks have come before, so the queue takes the keys that are there.
+    v1::QueueSettings settings = fact.queue();
+    if (!settings.open() && !may_close_queues(state)) settings.clear_open();
+    command.put(queue_key(fact.name()), encode(settings), {});
+    if (settings.has_open()) add_openness(state, fact.name(), settings.open(), command);
     add_queue_sequencer_write(command);
     return validate_settings(fact.queue());
   }
@@ -218,6 +223,8 @@ std::vector<keyspace::OwnedRange> fact_ranges_of(const keyspace::Namespace& spac
 std::optional<v1::Fact> lasting_fact_of(const keyspace::View& view, const OwnedScan::Entry& entry) {
   std::optional<v1::Fact> fact = fact_of(view, entry, 0);
   if (fact && (fact->has_due_in_ms() || fact->has_done_for_ms() || fact->has_result())) return std::nullopt;
+  // A destination of an earlier release does not know this setting, and must get the same digest.
+  if (fact && fact->has_queue()) fact->mutable_queue()->clear_open();
   return fact;
 }
 
@@ -238,6 +245,7 @@ bool read_facts(InspectionHost& host, OwnedScan& scan, Facts& page) {
       // These are no part of a lasting fact, because a destination of an earlier release must get the same digest.
       if (fact->has_failures()) set_stack_trace(view, *fact);
       bytes += fact->stack_trace().size();
+      if (fact->has_queue() && !is_open(view, fact->name())) fact->mutable_queue()->set_open(false);
       const auto last = fact->has_pool() || fact->has_queue() ? last_declaration(view, fact->name()) : std::nullopt;
       if (last) fact->set_declared(last->settings);
       *page.Add() = std::move(*fact);

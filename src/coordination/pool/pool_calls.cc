@@ -12,14 +12,13 @@
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/inspection/declared_list_call.h"
+#include "coordination/names/name_owners.h"
 #include "coordination/pool/pool_call.h"
 #include "coordination/timer/timers.h"
 #include "coordination/work/balance_records.h"
 #include "coordination/work/declaration.h"
 #include "coordination/work/item_errors.h"
 #include "coordination/work/pool_records.h"
-#include "coordination/work/queue_records.h"
-#include "coordination/work/queue_refusals.h"
 
 namespace conclave::coordination {
 namespace {
@@ -49,8 +48,7 @@ void add_counts(Instant now, const Planner& planner, size_t troubles_max, v1::Po
 }
 
 std::optional<v1::Error> refusal_of_new_pool(const keyspace::KeyspaceView& view, const std::string& pool) {
-  if (is_queue(view, pool))
-    return native_error(GrpcCode::kFailedPrecondition, reason::kIsAQueue, fmt::format("{} is a queue", pool));
+  if (const std::optional<DetailedRefusal> refusal = refusal_of_pool(view, pool)) return native_error(*refusal);
   if (room_for(view, keyspace::Limit::kPools, pool) > 0) return std::nullopt;
   return native_error(GrpcCode::kResourceExhausted, reason::kTooManyPools,
                       "the namespace has reached its limit of pools, which is at most 1,000");
@@ -77,7 +75,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
   bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
     if (!view().get(pool_key(pool()))) {
       const std::optional<v1::Error> refusal = refusal_of_new_pool(view(), pool());
-      refusal ? fail(*refusal) : write_command(encode_create_pool(pool(), request().settings()));
+      refusal ? fail(*refusal) : write_command(encode_create_pool(view(), pool(), request().settings()));
     } else if (has_named_settings(settings)) {
       v1::PoolCreated created;
       created.set_existed(true);
@@ -129,7 +127,7 @@ class DeclarePoolCall final : public PoolCall<v1::DeclarePool> {
     } else {
       in_force_ = with_waits(settings, news);
       write_command(exists ? encode_update_pool(view(), pool(), in_force_, command)
-                           : encode_create_pool(pool(), in_force_, command));
+                           : encode_create_pool(view(), pool(), in_force_, command));
     }
     return true;
   }

@@ -1,18 +1,17 @@
 #include "coordination/pool/pool_commands.h"
 
 #include "coordination/common/command_builder.h"
+#include "coordination/names/name_owners.h"
 #include "coordination/pool/pool_upkeep.h"
 #include "coordination/work/pool_records.h"
-#include "coordination/work/queue_records.h"
 
 namespace conclave::coordination {
 
-std::string encode_create_pool(ByteView pool, const v1::PoolSettings& settings, CommandBuilder command) {
+std::string encode_create_pool(const keyspace::View& view, ByteView pool, const v1::PoolSettings& settings,
+                               CommandBuilder command) {
   const std::string key = pool_key(pool);
-  return command.if_create_revision(key, Revision())
-      .if_create_revision(queue_key(pool), Revision())
-      .put(key, encode(settings), {})
-      .build();
+  require_no_queue(view, pool, command.if_create_revision(key, Revision()));
+  return command.put(key, encode(settings), {}).build();
 }
 
 std::string encode_update_pool(const keyspace::View& view, ByteView pool, const v1::PoolSettings& settings,

@@ -14,8 +14,8 @@
 namespace conclave::coordination {
 
 // The command fails if the pool already exists.
-[[nodiscard]] std::string encode_create_pool(ByteView pool, const v1::PoolSettings& settings,
-                                             CommandBuilder command = {});
+[[nodiscard]] std::string encode_create_pool(const keyspace::View& view, ByteView pool,
+                                             const v1::PoolSettings& settings, CommandBuilder command = {});
 // The pool must exist.
 [[nodiscard]] std::string encode_update_pool(const keyspace::View& view, ByteView pool,
                                              const v1::PoolSettings& settings, CommandBuilder command = {});

@@ -6,6 +6,7 @@
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/group/group_operations.h"
+#include "coordination/names/name_owners.h"
 #include "coordination/pool/pool_upkeep.h"
 #include "coordination/work/item_errors.h"
 #include "coordination/work/pool_records.h"
@@ -83,9 +84,8 @@ Plan ServeOperation::plan(const OperationContext& context) {
   } else if (!other.empty()) {
     refusal = {kFailedPrecondition, reason::kAlreadyServes,
                "the session serves the pool under another name, or still owns items under another name"};
-  } else if (own && !own->lease.is_set()) {
-    refusal = {kFailedPrecondition, reason::kNameTaken,
-               "a key of that name exists without a lease, so it is not a worker"};
+  } else if (const auto taken = refusal_to_overwrite(own, true)) {
+    return refuse_if_current(context, *taken);
   } else if (own && !is_own_worker && !serve.if_free() && view.session(session_of(own->lease)) != nullptr &&
              view.system_record(worker_record_key(serve.pool(), serve.worker())) == nullptr) {
     refusal = {kFailedPrecondition, reason::kNameTaken,
@@ -94,10 +94,7 @@ Plan ServeOperation::plan(const OperationContext& context) {
     refusal = {kFailedPrecondition, reason::kTooManyGroups, "a session is a member of at most 1,024 groups"};
   }
   if (refusal.reason.empty() && serve.update() && !is_own_worker) refusal = kReplaced;
-  if (!refusal.reason.empty()) {
-    if (!context.is_state_current) return NeedsReadRound{};
-    return refusal;
-  }
+  if (!refusal.reason.empty()) return refuse_if_current(context, refusal);
   if (own && !is_own_worker && serve.if_free()) {
     Parked parked{.response = {}, .awaited_key = key};
     parked.response.mutable_joined()->set_waits(true);

@@ -3,9 +3,11 @@
 #include <algorithm>
 #include <set>
 
+#include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
+#include "coordination/names/name_owners.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/work/pool_records.h"
@@ -63,15 +65,17 @@ std::string_view validate_guards(const v1::EnqueueMany& request) {
   return {};
 }
 
-std::optional<Refusal> refusal_to_enqueue(const keyspace::View& view, const std::string& queue,
-                                          const std::vector<TaskToEnqueue>& tasks) {
-  if (is_pool(view, queue)) return kIsAPool;
-  // No worker could declare the queue either, so nobody would take the task.
-  if (!is_queue(view, queue) && room_for(view, keyspace::Limit::kQueues, queue) <= 0) return kTooManyQueues;
+std::optional<Plan> refusal_to_enqueue(const keyspace::View& view, const std::string& queue, bool is_declared,
+                                       const std::vector<TaskToEnqueue>& tasks) {
+  if (!is_declared) {
+    if (const auto refusal = refusal_of_queue(view, queue)) return *refusal;
+    // No worker could declare the queue either, so nobody would take the task.
+    if (room_for(view, keyspace::Limit::kQueues, queue) <= 0) return kTooManyQueues;
+  }
   int64_t added = 0;
   for (const TaskToEnqueue& task : tasks) {
     const std::optional<keyspace::KeyValue> there = find_item(view, queue, task.name);
-    if (there && !is_task(there)) return kKeyIsNoTask;
+    if (const auto refusal = refusal_to_overwrite(there, false)) return *refusal;
     if (!there) ++added;
   }
   const std::string prefix = item_key(queue, {});
@@ -80,15 +84,6 @@ std::optional<Refusal> refusal_to_enqueue(const keyspace::View& view, const std:
     return Refusal{keyspace::GrpcCode::kResourceExhausted, reason::kQueueFull, "a queue holds at most 1,000,000 tasks"};
   }
   return std::nullopt;
-}
-
-void add_queue_declaration(const keyspace::View& view, const std::string& queue, CommandBuilder& command) {
-  const std::string key = queue_key(queue);
-  if (const std::optional<keyspace::KeyValue> declared = view.get(key)) {
-    command.if_value(key, declared->value);
-    return;
-  }
-  command.if_create_revision(key, Revision()).put(key, kNoQueueSettings, {});
 }
 
 // Guards the state that decides whether a task of this name is a duplicate.
@@ -158,8 +153,10 @@ Plan EnqueueOperation::plan(const OperationContext& context) {
   const keyspace::View& view = backend_.view();
   const std::string& queue = context.names.front();
   const std::vector<TaskToEnqueue> tasks = tasks_to_enqueue(context.request);
-  const std::optional<Refusal> refusal = refusal_to_enqueue(view, queue, tasks);
-  if (refusal) return context.is_state_current ? Plan(*refusal) : Plan(NeedsReadRound{});
+  const JoinedKey declaration(kQueueKeyPrefix, queue);
+  const std::optional<keyspace::KeyValue> declared = view.get(declaration);
+  if (std::optional<Plan> refusal = refusal_to_enqueue(view, queue, declared.has_value(), tasks))
+    return refuse_if_current(context, std::move(*refusal));
 
   // The caller's guards come first, for on_guard_failed().
   const v1::EnqueueMany& options = batch_of(context.request);
@@ -169,8 +166,11 @@ Plan EnqueueOperation::plan(const OperationContext& context) {
     if (guard.has_mod_revision_below())
       command.if_mod_revision_below(guard.key(), Revision(guard.mod_revision_below()));
   }
-  command.if_create_revision(pool_key(queue), Revision());
-  add_queue_declaration(view, queue, command);
+  if (declared) {
+    command.if_value(declaration, declared->value);
+  } else {
+    add_new_queue(view, queue, kNoQueueSettings, false, command);
+  }
   const uint64_t unique_for_ms =
       options.unique_for_ms() > 0 ? options.unique_for_ms() : queues_.settings_of(view, queue).unique_for_ms();
   EnqueueResults results{.sequence = context.sequence};

@@ -83,7 +83,7 @@ class PassCall : public QueueCall<Request> {
   }
 
   bool run_step(uint32_t& units) final {
-    if (!this->check_no_pool() || (steps_ == 0 && !find_start())) return true;
+    if (!this->check(refusal_of_tasks(this->view(), this->queue())) || (steps_ == 0 && !find_start())) return true;
     if (std::exchange(is_writing_, false)) on_conflict(reached_.cursor);
     while (units > 0) {
       this->spend_budget(units, kTasksPerStep * kWorkUnitsPerTask);
@@ -96,7 +96,8 @@ class PassCall : public QueueCall<Request> {
       CommandBuilder command;
       if (add_step(planned_, command)) {
         is_writing_ = true;
-        this->write_command(command.if_create_revision(pool_key(this->queue()), Revision()).build());
+        require_tasks(this->view(), this->queue(), command);
+        this->write_command(command.build());
         return true;
       }
       if (!advance(steps_ >= kStepsPerPartMax)) return true;

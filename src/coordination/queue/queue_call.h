@@ -8,6 +8,7 @@
 #include <fmt/format.h>
 
 #include "coordination/inspection/inspection_call.h"
+#include "coordination/names/name_owners.h"
 #include "coordination/queue/queues.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_refusals.h"
@@ -42,20 +43,14 @@ class QueueCall : public ReadModifyWriteCall {
     }
   }
   [[nodiscard]] const Queues& queues() const { return host().queues(); }
-  // Ends the call with NO_QUEUE and returns false if the queue does not exist.
+  // Ends the call and returns false if the queue is not declared.
   [[nodiscard]] bool check_queue() {
-    if (is_queue(view(), queue())) return true;
-    fail(native_error(
-        keyspace::GrpcCode::kNotFound, reason::kNoQueue,
-        fmt::format("there is no queue {}: `conclave queue create`, the first enqueue or the first worker declares it",
-                    queue())));
+    if (is_queue(view(), queue()) || !check(refusal_of_tasks(view(), queue()))) return is_queue(view(), queue());
+    fail(native_error(keyspace::GrpcCode::kNotFound, reason::kNoQueue,
+                      fmt::format("there is no queue {}: these are dead tasks, and only a worker or `conclave queue "
+                                  "create` makes them a queue of their own",
+                                  queue())));
     return false;
-  }
-  // Ends the call with IS_A_POOL and returns false if the keys below the name are a pool's items.
-  [[nodiscard]] bool check_no_pool() {
-    const bool is_pool = view().get(pool_key(queue())).has_value();
-    if (is_pool) fail(native_error(kIsAPool));
-    return !is_pool;
   }
   // Returns false for a monitor. Dead letters go with the permission for their queue.
   [[nodiscard]] bool may_read_tasks() { return host().check_caller().require_read_tasks(queue()).allows(); }
@@ -88,8 +83,15 @@ class TaskCall : public QueueCall<Request> {
   }
   bool run_step(uint32_t& /*units*/) final {
     const std::string_view fault = validate_task_name(this->queue(), this->request().task());
-    if (this->check(fault.empty(), fault) && this->check_no_pool()) run();
+    if (this->check(fault.empty(), fault) && check_owner()) run();
     return true;
+  }
+
+ private:
+  // A caller may ask about a task of a queue that its first worker has yet to declare.
+  [[nodiscard]] bool check_owner() {
+    return owner_of_plain_keys(this->view(), this->queue()) != PlainKeysOwner::kPool ||
+           this->check(refusal_of_tasks(this->view(), this->queue()));
   }
 };
 

@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "base/to_text.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/inspection/declared_list_call.h"
@@ -29,8 +30,12 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   *out.mutable_settings() = queues.settings_of(view, name);
   const std::string dead = item_key(dead_letter_queue_name(name), {});
   const std::string end = claim_prefix_end(dead);
+  out.set_is_open(is_open(view, name));
+  out.set_must_choose_openness(out.is_open() && !out.settings().has_open() && may_close_queues(view));
+  out.set_dead_letters_are_a_pool(is_pool(view, dead_letter_queue_name(name)));
   out.set_lacks_dead_letters(!view.namespaces().owns_dead_letters(name));
-  if (!out.lacks_dead_letters()) out.set_dead(view.count(keyspace::KeyRange::of(dead, end)));
+  if (!out.lacks_dead_letters() && !out.dead_letters_are_a_pool())
+    out.set_dead(view.count(keyspace::KeyRange::of(dead, end)));
   const std::optional<Queues::Summary> summary = queues.summary(name);
   if (!summary) {
     // A list does not wait for a large queue to load. Until then, all its keys count as waiting.
@@ -45,6 +50,7 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   out.set_running(static_cast<int64_t>(summary->running));
   out.set_later(static_cast<int64_t>(summary->delayed));
   out.set_retrying(static_cast<int64_t>(summary->retrying));
+  out.set_plain_puts(static_cast<int64_t>(summary->plain_puts));
   out.set_failing_for_ms(to_milliseconds(queues.failing_for(now, name)));
   out.set_workers(static_cast<int64_t>(summary->workers));
   out.set_workers_without_permission(static_cast<int64_t>(summary->workers_without_permission));
@@ -63,13 +69,29 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   return out;
 }
 
-void add_queue_settings(const keyspace::View& view, ByteView queue, ByteView text, CommandBuilder& command) {
+void add_queue_settings(const keyspace::View& view, ByteView queue, const v1::QueueSettings& settings,
+                        CommandBuilder& command) {
   const std::string key = queue_key(queue);
-  command.if_create_revision(pool_key(queue), Revision()).put(key, text, {});
-  // Each worker that registers rewrites the key, so its revision would be a poor guard.
-  const std::optional<keyspace::KeyValue> present = view.get(key);
-  present ? command.if_value(key, present->value) : command.if_create_revision(key, Revision());
+  if (const std::optional<keyspace::KeyValue> present = view.get(key)) {
+    // Each worker that registers rewrites the key, so its revision would be a poor guard.
+    command.if_value(key, present->value).put(key, encode(settings), {});
+    if (settings.has_open()) add_openness(view, queue, settings.open(), command);
+  } else {
+    add_new_queue(view, queue, encode(settings), settings.open(), command);
+  }
   add_queue_sequencer_write(command);
+}
+
+// Returns why the setting `open` cannot have that value, or an empty string.
+std::string_view fault_of_openness(const keyspace::View& view, ByteView queue, const v1::QueueSettings& settings) {
+  if (!settings.has_open()) return {};
+  if (!settings.open()) {
+    return may_close_queues(view) ? ""
+                                  : "a queue can be closed once the cluster has feature level 13: upgrade every "
+                                    "server, and see `conclave setting`";
+  }
+  const ByteView owner = view.closed_queues().owner_below(queue);
+  return owner.empty() || owner == queue ? "" : "the dead tasks of a closed queue cannot be open: open that queue";
 }
 
 // The base of Create and Update.
@@ -81,13 +103,14 @@ class QueueSettingsCall : public QueueCall<Request> {
  protected:
   // Stores the settings, and calls done() when they are in force.
   void store(const v1::QueueSettings& settings, CommandBuilder command = {}) {
-    const std::string_view fault = validate_settings(settings);
+    std::string_view fault = validate_settings(settings);
+    if (fault.empty()) fault = fault_of_openness(this->view(), this->queue(), this->request().settings());
     if (!this->check(fault.empty(), fault)) return;
     const std::string text = encode(settings);
     const std::optional<keyspace::KeyValue> declared = this->view().get(queue_key(this->queue()));
     stored_ = decode_queue_settings(text);
     if (declared && declared->value == text) return this->done();
-    add_queue_settings(this->view(), this->queue(), text, command);
+    add_queue_settings(this->view(), this->queue(), settings, command);
     this->write_command(command.build());
   }
   [[nodiscard]] const v1::QueueSettings& stored() const { return stored_; }
@@ -103,9 +126,12 @@ class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
  protected:
   bool run_step(uint32_t&) override {
     const std::string_view fault = validate_settings(request().settings());
-    if (!check(fault.empty(), fault) || !check_no_pool()) return true;
+    if (!check(fault.empty(), fault) || !check(refusal_of_queue(view(), queue()))) return true;
     existed_ = is_queue(view(), queue());
-    const v1::QueueSettings present = queues().settings_of(view(), queue());
+    v1::QueueSettings present = queues().settings_of(view(), queue());
+    const bool has_no_settings = text_without_pause(present) == kNoQueueSettings;
+    // Whoever is the first to say whether the queue is open contradicts nobody.
+    if (request().settings().has_open() && !present.has_open()) present.set_open(request().settings().open());
     v1::QueueSettings wanted = present;
     wanted.MergeFrom(request().settings());
     wanted.set_paused(present.paused() || wanted.paused());
@@ -116,7 +142,7 @@ class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
       fail(native_error(kTooManyQueues));
     } else if (existed_ && is_repeated) {
       store(present);
-    } else if (text_without_pause(present) == kNoQueueSettings) {
+    } else if (has_no_settings) {
       store(wanted);
     } else {
       fail(native_error(GrpcCode::kFailedPrecondition, reason::kQueueDiffers,
@@ -148,7 +174,7 @@ class DeclareQueueCall final : public QueueCall<v1::DeclareQueue> {
   bool run_step(uint32_t&) override {
     v1::QueueSettings news = declared();
     const std::string_view fault = validate_settings(news);
-    if (!check(fault.empty(), fault) || !check_no_pool()) return true;
+    if (!check(fault.empty(), fault) || !check(refusal_of_queue(view(), queue()))) return true;
     const bool exists = is_queue(view(), queue());
     in_force_ = queues().settings_of(view(), queue());
     CommandBuilder command;
@@ -161,7 +187,7 @@ class DeclareQueueCall final : public QueueCall<v1::DeclareQueue> {
       fail(native_error(kTooManyQueues));
     } else {
       apply(news);
-      add_queue_settings(view(), queue(), encode(in_force_), command);
+      add_queue_settings(view(), queue(), in_force_, command);
       write_command(command.build());
     }
     return true;
@@ -176,9 +202,11 @@ class DeclareQueueCall final : public QueueCall<v1::DeclareQueue> {
   }
 
  private:
-  [[nodiscard]] v1::QueueSettings declared() const {
+  [[nodiscard]] v1::QueueSettings declared() {
     v1::QueueSettings settings = request().settings();
     settings.clear_paused();
+    // A service must be able to start while the servers are being upgraded. Its next start then closes the queue.
+    if (!fault_of_openness(view(), queue(), settings).empty()) settings.clear_open();
     return settings;
   }
   // If the first back-off would exceed the longest, the one that was changed last wins.
@@ -201,7 +229,7 @@ class UpdateQueueCall final : public QueueSettingsCall<v1::UpdateQueue> {
 
  protected:
   bool run_step(uint32_t&) override {
-    if (!check_no_pool() || !check_queue()) return true;
+    if (!check_queue()) return true;
     v1::QueueSettings settings = queues().settings_of(view(), queue());
     settings.MergeFrom(request().settings());
     CommandBuilder command;
@@ -265,6 +293,14 @@ class DeleteQueueCall final : public QueueCall<v1::DeleteQueue> {
       write_command(encode_delete_queue(view(), queue()));
     }
     return true;
+  }
+  void on_name_conflict(const keyspace::Reply& reply, const DetailedRefusal& /*conflict*/) override {
+    const bool is_dead = reply.owner_size > queue().size();
+    fail(native_error(
+        GrpcCode::kFailedPrecondition, reason::kInUse,
+        fmt::format("the queue '{0}' still has {1}tasks, such as '{2}': first run `conclave queue purge "
+                    "{0}{3}`",
+                    queue(), is_dead ? "dead " : "", to_short_text(reply.body), is_dead ? " --dead" : "")));
   }
   void done() override { answer(v1::QueueDeleted().SerializeAsString()); }
 };

@@ -4,6 +4,7 @@
 
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
+#include "coordination/names/name_owners.h"
 #include "coordination/schedule/runs.h"
 #include "coordination/work/declaration.h"
 #include "coordination/work/pool_records.h"
@@ -129,11 +130,10 @@ RetryResult add_failed_task_retry(const keyspace::View& view, const TaskName& na
 }
 
 std::string encode_delete_queue(const keyspace::View& view, ByteView queue) {
-  const std::string key = queue_key(queue);
-  const std::optional<keyspace::KeyValue> found = view.get(key);
   CommandBuilder command;
   add_declaration_erasure(view, queue, command);
-  return command.if_mod_revision(key, found ? found->mod : Revision()).erase(key).build();
+  add_queue_deletion(view, queue, command);
+  return command.build();
 }
 
 }  // namespace conclave::coordination

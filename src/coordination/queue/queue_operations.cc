@@ -7,6 +7,7 @@
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
+#include "coordination/names/name_owners.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/schedule/runs.h"
@@ -98,26 +99,18 @@ Plan ConsumeOperation::plan(const OperationContext& context) {
   const std::string record_key = consumer_record_key(lease);
   CommandBuilder command;
   if (consume.capacity() == 0) return command.erase_record(record_key);
-  Refusal refusal;
   std::map<const keyspace::Namespace*, int64_t> added;
   for (const std::string& queue : consume.queues()) {
     const std::string key = queue_key(queue);
-    const std::optional<keyspace::KeyValue> declared = view.get(key);
-    if (view.get(pool_key(queue))) refusal = kIsAPool;
-    if (!declared && ++added[view.namespaces().of_name(queue)] > room_for(view, keyspace::Limit::kQueues, queue))
-      refusal = kTooManyQueues;
-    command.if_create_revision(pool_key(queue), Revision())
-        .if_create_revision(key, declared ? declared->create : Revision());
-    // Rewrite the declaration even if it exists, so that a concurrent deletion of the queue fails its guard.
-    if (declared) {
-      command.move(key, {});
-    } else {
-      command.put(key, kNoQueueSettings, {});
+    if (const std::optional<keyspace::KeyValue> declared = view.get(key)) {
+      // Rewrite the declaration, so that a concurrent deletion of the queue fails its guard.
+      command.if_create_revision(key, declared->create).move(key, {});
+      continue;
     }
-  }
-  if (!refusal.reason.empty()) {
-    if (!context.is_state_current) return NeedsReadRound{};
-    return refusal;
+    if (const auto refusal = refusal_of_queue(view, queue)) return refuse_if_current(context, *refusal);
+    if (++added[view.namespaces().of_name(queue)] > room_for(view, keyspace::Limit::kQueues, queue))
+      return refuse_if_current(context, kTooManyQueues);
+    add_new_queue(view, queue, kNoQueueSettings, false, command);
   }
   ConsumerRecord record{.capacity = consume.capacity(), .once = consume.once(), .worker = consume.worker()};
   record.queues.assign(consume.queues().begin(), consume.queues().end());
@@ -195,9 +188,10 @@ std::vector<std::string> EndTaskOperation::names_of(const v1::SessionRequest& re
 Plan EndTaskOperation::plan(const OperationContext& context) {
   const auto& [queue, name, token] = task_reference_of(context.request);
   const keyspace::View& view = backend_.view();
-  // No name is both, and a search that misses is the slowest.
-  if (!is_queue(view, queue) && is_pool(view, queue))
-    return context.is_state_current ? Plan(kIsAPool) : Plan(NeedsReadRound{});
+  // The ownership key of a pool's item looks the same, and Done would delete the item.
+  if (owner_of_plain_keys(view, queue) == PlainKeysOwner::kPool) {
+    if (const auto refusal = refusal_of_tasks(view, queue)) return refuse_if_current(context, *refusal);
+  }
   const std::string owner = ownership_key(queue, name);
   const ByteView key = ByteView(owner).substr(kOwnershipKeyPrefix.size());
   const std::optional<keyspace::KeyValue> task = view.get(key);

@@ -58,9 +58,12 @@ void QueuePrimitive::on_applied(Instant now, const keyspace::Applied& applied) {
 void QueuePrimitive::follow_events(Instant now, const keyspace::Applied& applied) {
   if (!queues_.needs_events() && !changes_reserved_keys(applied)) return;
   std::vector<SessionId> owners;
+  using enum Queues::Cause;
   const bool has_expired_sessions = is_expiry(applied) && !applied.effects.leases_ended.empty();
+  const bool is_internal = applied.reply.header.kind == keyspace::CommandKind::kInternal;
+  const Queues::Cause cause = has_expired_sessions ? kExpiry : is_internal ? kOther : kClient;
   for (const keyspace::Version* const event : applied.events) {
-    queues_.on_event(now, *event, has_expired_sessions);
+    queues_.on_event(now, *event, cause);
     if (event->lease() == 0 || !has_prefix(event->key->bytes(), kOwnershipKeyPrefix)) continue;
     const SessionId owner = session_of(LeaseId(event->lease()));
     if (owners.empty() || owners.back() != owner) owners.push_back(owner);

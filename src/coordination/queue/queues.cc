@@ -67,7 +67,7 @@ Queues::QueueMap::iterator Queues::find_queue(ByteView name) {
   return last_queue_;
 }
 
-void Queues::on_event(Instant now, const keyspace::Version& event, bool expired) {
+void Queues::on_event(Instant now, const keyspace::Version& event, Cause cause) {
   const ByteView key = event.key->bytes();
   if (has_prefix(key, kQueueKeyPrefix)) {
     const ByteView name = key.substr(kQueueKeyPrefix.size());
@@ -88,13 +88,14 @@ void Queues::on_event(Instant now, const keyspace::Version& event, bool expired)
   (is_owner ? changed.owner_key : changed.task_key) = event.key;
   const keyspace::Version* const before = event.previous;
   if (!is_owner) {
+    if (cause == Cause::kClient && !event.is_tombstone() && event.lease() == 0) ++found->second.plain_puts;
     changed.created = Revision(event.is_tombstone() && before != nullptr ? before->create : event.create);
     RunningTasks& running = found->second.running;
     if (const auto ended = event.is_tombstone() ? running.find(changed.task) : running.end(); ended != running.end())
       ended->second.deleted_at = Revision(event.mod);
   } else if (!event.is_tombstone()) {
     found->second.starts.record_start(now);
-  } else if (expired && before != nullptr && !consumers_.is_excused(now, LeaseId(before->lease()))) {
+  } else if (cause == Cause::kExpiry && before != nullptr && !consumers_.is_excused(now, LeaseId(before->lease()))) {
     // The session may have lost tasks of other queues unseen, and this one would seem to have run alone.
     if (is_listing_queues_ || has_skipped_events_) return queue_change(changed);
     REACHED(queue_task_lost);
@@ -495,6 +496,7 @@ std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
               .retrying = known.retrying.size(),
               .workers = consumers_.all_for(queue).size(),
               .workers_without_permission = consumers_.count_forbidden_for(queue),
+              .plain_puts = known.plain_puts,
               .is_paused = known.settings.paused(),
               .waiting_since = known.waiting.waiting_since()};
   // The leader takes a task out of its line before the assignment is committed.

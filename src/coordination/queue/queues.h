@@ -64,8 +64,10 @@ class Queues {
     changed_at_ = now;
     revision_times_.record_revision(now, revision);
   }
-  // Queues the task that the event changed. `expired` is true if the event's entry expired or killed sessions.
-  void on_event(Instant now, const keyspace::Version& event, bool expired);
+  // What an entry is: a request of etcd's API, one that expired or killed sessions, or any other.
+  enum class Cause : uint8_t { kClient, kExpiry, kOther };
+  // Queues the task that the event changed.
+  void on_event(Instant now, const keyspace::Version& event, Cause cause);
   void on_record(Instant now, const keyspace::View& view, ByteView key);
   void on_outage(Instant now) { consumers_.on_outage(now); }
   [[nodiscard]] bool has_work() const { return !pending_changes_.empty() || is_loading() || !garbage_.empty(); }
@@ -101,6 +103,7 @@ class Queues {
     size_t retrying = 0;  // these count as delayed too
     size_t workers = 0;
     size_t workers_without_permission = 0;
+    uint64_t plain_puts = 0;  // since this server has loaded the queue
     bool is_paused = false;
     Instant waiting_since = kNever;    // the earliest time at which a waiting task could have started
     std::string longest_running_task;  // the name of the longest-running task; empty if none runs
@@ -162,6 +165,7 @@ class Queues {
     AttemptHistory attempts;
     StartWindow starts;
     size_t starts_in_flight = 0;
+    uint64_t plain_puts = 0;
     bool is_loaded = false;
     // Returns why none of the waiting tasks may start, on any worker. It is empty if one may.
     [[nodiscard]] WaitReason why_none_starts(Instant now) const;

@@ -117,6 +117,7 @@ class CancelTaskCall final : public TaskCall<v1::CancelTask> {
 
  protected:
   void run() override {
+    if (!check(refusal_of_tasks(view(), queue()))) return;
     const std::optional<FoundTask> found = find_task(view(), name());
     if (!found) return fail_without_task();
     const v1::TaskDescription description = describe_task(host(), found->queue, found->key);
@@ -124,6 +125,7 @@ class CancelTaskCall final : public TaskCall<v1::CancelTask> {
     const std::string owner = ownership_key(found->queue, request().task());
     CommandBuilder command;
     command.if_mod_revision(found->key.key, found->key.mod).if_create_revision(owner, Revision(description.token()));
+    require_tasks(view(), found->queue, command);
     add_task_deletion(view(), found->queue, found->key, command);
     write_command(command.build());
   }

@@ -6,6 +6,7 @@
 #include "base/mark.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
+#include "coordination/names/name_owners.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 
@@ -104,7 +105,9 @@ SkipCause obstacle_of(const SessionsBackend& backend, ByteView name, const Sched
   // The queue has another namespace than the schedule only if that was put around it later.
   if (is_in_closed_namespace(view, queue) || !may_fire(backend, name, definition))
     return v1::SkippedRuns::NO_PERMISSION;
-  if (view.get(pool_key(queue)) || (!is_queue(view, queue) && room_for(view, keyspace::Limit::kQueues, queue) <= 0))
+  // Somebody has deleted the queue. A command that cannot declare it again would hold up the other schedules' runs.
+  if (!is_queue(view, queue) && (refusal_of_queue(view, queue) || !is_free_of_plain_keys(view, queue) ||
+                                 room_for(view, keyspace::Limit::kQueues, queue) <= 0))
     return v1::SkippedRuns::NO_QUEUE;
   if (!backend.has_room_below(queue, bytes_of_run(definition))) return v1::SkippedRuns::NO_SPACE;
   const std::string prefix = item_key(queue, {});
@@ -123,10 +126,9 @@ bool would_overlap(const keyspace::View& view, const ScheduleDefinition& definit
 }
 
 bool add_schedule_queue(const keyspace::View& view, const std::string& queue, CommandBuilder& command) {
-  command.if_create_revision(pool_key(queue), Revision());
-  if (is_queue(view, queue)) return false;
-  command.if_create_revision(queue_key(queue), Revision()).put(queue_key(queue), kNoQueueSettings, {});
-  return true;
+  const bool is_new = !is_queue(view, queue);
+  is_new ? add_new_queue(view, queue, kNoQueueSettings, false, command) : require_tasks(view, queue, command);
+  return is_new;
 }
 
 void add_scheduled_task(const ScheduleDefinition& definition, const std::string& key, ScheduleProgress& progress,

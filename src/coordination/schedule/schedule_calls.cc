@@ -10,6 +10,7 @@
 #include "base/key_layout.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
+#include "coordination/names/name_owners.h"
 #include "coordination/schedule/firing.h"
 #include "coordination/schedule/runs.h"
 #include "coordination/schedule/schedule_description.h"
@@ -223,7 +224,7 @@ class ScheduleChangeCall : public ScheduleCall<Request> {
     const bool are_together = state.namespaces().of_name(queue) == state.namespaces().of_name(this->name());
     if (!this->check(are_together, "a schedule and its queue must belong to one namespace, so that they move together"))
       return false;
-    if (state.get(pool_key(queue))) return this->refuse(kIsAPool);
+    if (!this->check(refusal_of_queue(state, queue))) return false;
     return is_queue(state, queue) || room_for(state, keyspace::Limit::kQueues, queue) > 0 ||
            this->refuse(kTooManyQueues);
   }
@@ -329,8 +330,11 @@ class RunScheduleCall final : public ScheduleCall<v1::RunSchedule> {
                      "you the creator"});
     }
     const SkipCause obstacle = obstacle_of(host().backend(), name(), definition);
-    if (obstacle == v1::SkippedRuns::NO_QUEUE)
-      return refuse(view().get(pool_key(definition.queue)) ? kIsAPool : kTooManyQueues);
+    // If plain keys are the obstacle, the command's guard names one of them.
+    if (obstacle == v1::SkippedRuns::NO_QUEUE) {
+      return check(refusal_of_queue(view(), definition.queue)) &&
+             (room_for(view(), keyspace::Limit::kQueues, definition.queue) > 0 || refuse(kTooManyQueues));
+    }
     return obstacle != v1::SkippedRuns::QUEUE_FULL ||
            refuse({GrpcCode::kResourceExhausted, reason::kQueueFull, "a queue holds at most 1,000,000 tasks"});
   }

@@ -47,7 +47,8 @@ struct Parked {
   std::string awaited_key;
 };
 // The result of planning: a command to propose, a refusal, or a reason to plan again later.
-using Plan = std::variant<CommandBuilder, Refusal, NeedsReadRound, NeedsClaimsLoaded, RetryNextTurn, Parked>;
+using Plan =
+    std::variant<CommandBuilder, Refusal, DetailedRefusal, NeedsReadRound, NeedsClaimsLoaded, RetryNextTurn, Parked>;
 
 // The claim is queued. The client gets `response` now and a notification when the claim is granted.
 struct Queued {
@@ -57,7 +58,13 @@ struct Queued {
 struct Waiting {};
 struct Replan {};
 // The result of an applied command. The Operations class adds the session and sequence number to a response.
-using Outcome = std::variant<v1::SessionResponse, Queued, Waiting, Refusal, Replan>;
+using Outcome = std::variant<v1::SessionResponse, Queued, Waiting, Refusal, DetailedRefusal, Replan>;
+
+// Only a state that is no older than the request may refuse it.
+[[nodiscard]] Plan refuse_if_current(const OperationContext& context, auto refusal) {
+  if (!context.is_state_current) return NeedsReadRound{};
+  return refusal;
+}
 
 struct WaitState {
   v1::SessionResponse response;  // what the client gets if the wait ends now

@@ -224,6 +224,9 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
     propose_command(now, session, sequence, *entry, Stage::kWrite, *command);
   } else if (const auto* refusal = std::get_if<Refusal>(&plan)) {
     refuse_without_proposing(now, session, sequence, *entry, *refusal);
+  } else if (const auto* detailed = std::get_if<DetailedRefusal>(&plan)) {
+    entry->detailed_refusal = std::make_unique<DetailedRefusal>(*detailed);
+    refuse_without_proposing(now, session, sequence, *entry, entry->detailed_refusal->view());
   } else if (std::holds_alternative<NeedsReadRound>(plan)) {
     start_read_round(session, sequence, *entry);
   } else if (std::holds_alternative<RetryNextTurn>(plan)) {
@@ -423,6 +426,8 @@ void Operations::on_written(Instant now, SessionId session, uint64_t sequence, E
                             const keyspace::Reply& reply) {
   const bool repeated = reply.error == ErrorId::kAlreadyApplied;
   if (reply.error != ErrorId::kNone && !repeated && reply.error != ErrorId::kGuardFailed) {
+    const std::optional<DetailedRefusal> conflict = entry.is_cancelled ? std::nullopt : name_conflict_of(reply);
+    if (conflict) return fail(now, session, sequence, conflict->view());
     on_entry_rejected(now, session, sequence, entry, reply.error);
     return;
   }
@@ -555,6 +560,8 @@ void Operations::on_guard_failed(Instant now, SessionId session, uint64_t sequen
   Outcome outcome = entry.kind->on_guard_failed(context_of(session, sequence, entry), guard);
   if (const auto* refusal = std::get_if<Refusal>(&outcome)) {
     fail(now, session, sequence, *refusal);
+  } else if (const auto* detailed = std::get_if<DetailedRefusal>(&outcome)) {
+    fail(now, session, sequence, detailed->view());
   } else if (auto* response = std::get_if<v1::SessionResponse>(&outcome)) {
     finish(now, session, sequence, std::move(*response));
   } else {

@@ -127,6 +127,7 @@ class Operations {
     bool has_stopped_waiting = false;
     uint64_t incarnation = 0;  // the incarnation in the proposed command
     Refusal refusal;
+    std::unique_ptr<DetailedRefusal> detailed_refusal;  // owns the message of `refusal`, unless that is a constant
     std::string awaited_key;  // the key whose deletion the operation waits for; empty if it was never parked
   };
 

@@ -72,6 +72,8 @@ inline std::string describe_guard(const keyspace::Guard& guard) {
       return fmt::format("lease {:x} is absent", guard.number);
     case Kind::kSession:
       return fmt::format("session {} exists", guard.number);
+    case Kind::kNoPlainChild:
+      return fmt::format("no plain key below {}", printable(guard.key));
     case Kind::kNoNewerClaim:
       return fmt::format("{} has no claim after {}", printable(guard.key), guard.number);
     case Kind::kNoGroup:

@@ -18,13 +18,6 @@
 namespace conclave::keyspace {
 namespace {
 
-bool is_claim_of_session(const Tables& tables, ByteView key, int64_t lease) {
-  if (is_named_after_lease(key, LeaseId(lease)))
-    return tables.visible_session(SessionId(static_cast<uint64_t>(lease))) != nullptr;
-  // A claim in its lock delay is on a lease with a timer. Holders of a shared lock may stand behind it.
-  return tables.visible_record(fmt::format("timer/lock/{:x}", lease)) != nullptr;
-}
-
 ByteView parent_of(ByteView key) {
   return key.substr(0, key.rfind('/') + 1);
 }
@@ -64,6 +57,13 @@ const PutRequest* put_of_claim(const ParsedTxn& txn, const IndexRange& branch) {
 }
 
 }  // namespace
+
+bool is_claim_of_session(const Tables& tables, ByteView key, int64_t lease) {
+  if (is_named_after_lease(key, LeaseId(lease)))
+    return tables.visible_session(SessionId(static_cast<uint64_t>(lease))) != nullptr;
+  // A claim in its lock delay is on a lease with a timer. Holders of a shared lock may stand behind it.
+  return tables.visible_record(fmt::format("timer/lock/{:x}", lease)) != nullptr;
+}
 
 bool are_claims_protected(const Tables& tables) {
   return feature_level_in(tables.visible_record(kFeatureLevelRecordKey)) >= kClaimsFeatureLevel;

@@ -7,6 +7,7 @@
 
 namespace conclave::keyspace {
 
+[[nodiscard]] bool is_claim_of_session(const Tables& tables, ByteView key, int64_t lease);
 [[nodiscard]] bool are_claims_protected(const Tables& tables);
 // Returns whether the key would stay in its line without a lease, given that claims are protected.
 [[nodiscard]] bool may_be_claim(const Store& store, const Tables& tables, const Version& version);

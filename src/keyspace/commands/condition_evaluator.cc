@@ -63,6 +63,10 @@ bool ConditionEvaluator::evaluate_guards(std::span<const Guard> guards, uint32_t
                 tables_.session(SessionId(static_cast<uint64_t>(oldest->head->lease()))) == nullptr;
         break;
       }
+      case Guard::Kind::kNoPlainChild:
+        if (!name_search_.find_plain_child(guard.key, units, name_conflict_)) return false;
+        holds = !name_conflict_;
+        break;
     }
     if (!holds) {
       failed_guard_ = static_cast<uint32_t>(next_condition_index_);

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "keyspace/commands/internal_command.h"
+#include "keyspace/commands/name_owner.h"
 #include "keyspace/common/requests.h"
 #include "keyspace/store/store.h"
 #include "keyspace/tables/tables.h"
@@ -17,12 +18,14 @@ namespace conclave::keyspace {
 
 class ConditionEvaluator {
  public:
-  ConditionEvaluator(const Store& store, Tables& tables) : store_(store), tables_(tables) {}
+  ConditionEvaluator(const Store& store, Tables& tables)
+      : store_(store), tables_(tables), name_search_(store, tables) {}
 
   // Call this at the start of every command.
   void reset() {
     next_condition_index_ = 0;
     failed_guard_.reset();
+    name_conflict_.reset();
   }
 
   void begin_txn(const ParsedTxn& program) {
@@ -38,6 +41,8 @@ class ConditionEvaluator {
   // Evaluates guards in order until one fails. Returns false if `units` ran out; call it again to continue.
   [[nodiscard]] bool evaluate_guards(std::span<const Guard> guards, uint32_t& units);
   [[nodiscard]] std::optional<uint32_t> failed_guard() const { return failed_guard_; }
+  // It is set if the guard that failed is kNoPlainChild.
+  [[nodiscard]] const std::optional<NameConflict>& name_conflict() const { return name_conflict_; }
 
  private:
   // Returns false if `units` ran out. Otherwise `holds` is the result of the compare.
@@ -45,6 +50,8 @@ class ConditionEvaluator {
 
   const Store& store_;
   Tables& tables_;
+  NameConflictSearch name_search_;
+  std::optional<NameConflict> name_conflict_;
   std::vector<uint32_t> reached_txns_;  // the transactions in the chosen branches, in evaluation order
   std::vector<uint8_t> txn_succeeded_;  // indexed like ParsedTxn::txns
   size_t next_condition_index_ = 0;     // the next index into reached_txns_ or into the guards

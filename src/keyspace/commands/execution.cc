@@ -29,6 +29,7 @@ void Execution::begin(LogIndex index, Term term, const SharedBytes& command) {
   reply_.body.clear();
   if (reply_.body.capacity() > kReusedResponseBytesMax) std::string().swap(reply_.body);
   reply_.failed_guard = 0;
+  name_conflict_.reset();
   effects_.revision_before = Revision(store_.visible_revision());
   effects_.events.clear();
   if (effects_.events.capacity() > kReusedEventsMax) effects_.events.shrink_to_fit();
@@ -273,6 +274,11 @@ void Execution::finish(ErrorId error) {
   if (error != ErrorId::kNone) {
     reply_.body.clear();
     if (error == ErrorId::kAuthOldRevision && builds_response_) reply_.body.assign(command_.body);
+    if (name_conflict_) {
+      REACHED(keyspace_name_conflict);
+      reply_.body.assign(name_conflict_->key);
+      reply_.owner_size = static_cast<uint32_t>(name_conflict_->owner.size());
+    }
     if (command_.header.session.is_set() && error != ErrorId::kPastTerm) {
       // A failed command does not use up its sequence number, but a newer incarnation is still recorded.
       Session* session = tables_.session(command_.header.session);
@@ -331,7 +337,8 @@ bool Execution::evaluate_conditions(uint32_t& units) {
     if (!condition_evaluator_.evaluate_guards(internal_command_.guards, units)) return false;
     if (const std::optional<uint32_t> failed = condition_evaluator_.failed_guard()) {
       reply_.failed_guard = *failed;
-      finish(ErrorId::kGuardFailed);
+      name_conflict_ = condition_evaluator_.name_conflict();
+      finish(name_conflict_ ? name_conflict_->error : ErrorId::kGuardFailed);
       return true;
     }
   }
@@ -344,8 +351,7 @@ bool Execution::evaluate_conditions(uint32_t& units) {
 bool Execution::check(uint32_t& units, ErrorId& error) {
   error = ErrorId::kNone;
   if (body_kind_ == BodyKind::kSingle) {
-    if (!parsed_txn_.operations.empty()) error = check_operation(parsed_txn_.operations[0]);
-    return true;
+    return parsed_txn_.operations.empty() || check_operation(parsed_txn_.operations[0], units, error);
   }
   if (body_kind_ != BodyKind::kTxn) {
     for (; operation_index_ < internal_command_.operations.size() && error == ErrorId::kNone; ++operation_index_) {
@@ -361,40 +367,60 @@ bool Execution::check(uint32_t& units, ErrorId& error) {
       txn_frames_.pop_back();
       continue;
     }
+    // The unit is charged afterwards, so that the check of a range makes progress with a budget of one.
     if (units == 0) return false;
-    --units;
-    const Operation& operation = parsed_txn_.operations[frame.next++];
+    const Operation& operation = parsed_txn_.operations[frame.next];
+    if (!check_operation(operation, units, error)) return false;
+    units -= std::min<uint32_t>(units, 1);
+    ++frame.next;
     if (operation.kind == OperationKind::kTxn) {
       const TxnNode& node = parsed_txn_.txns[operation.at];
       const IndexRange& chosen = condition_evaluator_.succeeded(operation.at) ? node.success : node.failure;
       txn_frames_.push_back({.txn = operation.at, .next = chosen.begin, .end = chosen.end});
-    } else {
-      error = check_operation(operation);
     }
   }
   return true;
 }
 
-ErrorId Execution::check_operation(const Operation& operation) const {
+// Returns false if `units` ran out.
+bool Execution::check_operation(const Operation& operation, uint32_t& units, ErrorId& error) {
   switch (operation.kind) {
     case OperationKind::kPut:
-      return check_put(parsed_txn_.puts[operation.at]);
+      error = check_put(parsed_txn_.puts[operation.at]);
+      break;
     case OperationKind::kRange:
-      return check_range(parsed_txn_.ranges[operation.at]);
+      error = check_range(parsed_txn_.ranges[operation.at]);
+      break;
+    case OperationKind::kDelete: {
+      const DeleteRangeRequest& request = parsed_txn_.deletes[operation.at];
+      if (!name_search_.check_delete(KeyRange::of(request.key, request.range_end), units, name_conflict_)) return false;
+      if (name_conflict_) error = name_conflict_->error;
+      break;
+    }
     case OperationKind::kNone:
-    case OperationKind::kDelete:
     case OperationKind::kTxn:
       break;
   }
-  return ErrorId::kNone;
+  return true;
 }
 
-ErrorId Execution::check_put(const PutRequest& put) const {
+ErrorId Execution::check_put(const PutRequest& put) {
   if (put.lease != 0 && tables_.lease(LeaseId(put.lease)) == nullptr) return ErrorId::kLeaseNotFound;
-  if (jumps_line_of_claims(store_, tables_, put)) return ErrorId::kKeyWouldTakeLock;
-  if (alters_claim(store_, tables_, put)) return ErrorId::kPutWouldAlterClaim;
+  const auto refuse = [&](ErrorId error) {
+    name_conflict_ = {.error = error, .key = put.key, .owner = put.key.substr(0, put.key.rfind('/'))};
+    return error;
+  };
+  if (jumps_line_of_claims(store_, tables_, put)) return refuse(ErrorId::kKeyWouldTakeLock);
+  if (alters_claim(store_, tables_, put)) return refuse(ErrorId::kPutWouldAlterClaim);
+  const bool is_single = body_kind_ == BodyKind::kSingle;
+  if (is_single) store_.tree().find(put.key, single_put_path_);
   const bool needs_key = put.ignore_value || put.ignore_lease;
-  return needs_key && store_.live_version(put.key) == nullptr ? ErrorId::kKeyNotFound : ErrorId::kNone;
+  if (!needs_key && !may_refuse_puts(tables_)) return ErrorId::kNone;
+  const Key* const key = is_single ? single_put_path_.key() : store_.tree().find(put.key);
+  const Version* const old = key == nullptr || key->head->is_tombstone() ? nullptr : key->head;
+  if (needs_key && old == nullptr) return ErrorId::kKeyNotFound;
+  name_conflict_ = conflict_of_put(tables_, put, old, parsed_txn_);
+  return name_conflict_ ? name_conflict_->error : ErrorId::kNone;
 }
 
 // Handles an existing key that etcd's recipe will take for its claim. It may write, so it must be the last check.
@@ -563,7 +589,9 @@ bool Execution::run_operation(const Operation& operation, uint32_t& units) {
 void Execution::put(const PutRequest& put) {
   const Version* version = nullptr;
   if (!put.ignore_value && !put.ignore_lease) {
-    version = store_.put(put.key, put.value, put.lease, write_revision_);
+    version = body_kind_ == BodyKind::kSingle
+                  ? store_.append(single_put_path_, put.key, put.value, put.lease, write_revision_)
+                  : store_.put(put.key, put.value, put.lease, write_revision_);
   } else {
     const Version* before = store_.live_version(put.key);
     int64_t lease = put.ignore_lease && before != nullptr ? before->lease() : put.lease;

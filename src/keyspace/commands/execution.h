@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -14,6 +15,7 @@
 #include "keyspace/commands/command.h"
 #include "keyspace/commands/condition_evaluator.h"
 #include "keyspace/commands/internal_command.h"
+#include "keyspace/commands/name_owner.h"
 #include "keyspace/common/limits.h"
 #include "keyspace/common/requests.h"
 #include "keyspace/store/range_read.h"
@@ -32,7 +34,9 @@ struct Reply {
   Revision revision;               // the keyspace's revision after the command
   // The serialized etcd response without its header, which the API prepends. It is empty if no local client is waiting
   // (see ResponseOptions). With kAuthOldRevision it holds the request instead, to be authorized and proposed again.
+  // With a conflict of names (name_owner.h) it holds the key, whose first `owner_size` bytes name its owner.
   std::string body;
+  uint32_t owner_size = 0;
   uint32_t failed_guard = 0;  // with kGuardFailed, the index of the guard that failed
 };
 
@@ -59,7 +63,11 @@ struct ResponseOptions {
 class Execution {
  public:
   Execution(Store& store, Tables& tables, WatchHub& hub)
-      : store_(store), tables_(tables), watch_hub_(hub), condition_evaluator_(store, tables) {}
+      : store_(store),
+        tables_(tables),
+        watch_hub_(hub),
+        condition_evaluator_(store, tables),
+        name_search_(store, tables) {}
 
   void set_response_options(const ResponseOptions& options) { response_options_ = options; }
   // Starts a command. The previous command must be done.
@@ -100,8 +108,8 @@ class Execution {
   [[nodiscard]] bool evaluate_conditions(uint32_t& units);
 
   [[nodiscard]] bool check(uint32_t& units, ErrorId& error);
-  [[nodiscard]] ErrorId check_operation(const Operation& operation) const;
-  [[nodiscard]] ErrorId check_put(const PutRequest& put) const;
+  [[nodiscard]] bool check_operation(const Operation& operation, uint32_t& units, ErrorId& error);
+  [[nodiscard]] ErrorId check_put(const PutRequest& put);
   [[nodiscard]] ErrorId adopt_key_as_claim();
   [[nodiscard]] ErrorId check_range(const RangeRequest& range) const;
   [[nodiscard]] ErrorId check_internal(const InternalOperation& operation);
@@ -129,6 +137,7 @@ class Execution {
   Tables& tables_;
   WatchHub& watch_hub_;
   ConditionEvaluator condition_evaluator_;
+  NameConflictSearch name_search_;
   ResponseOptions response_options_;
   Reply reply_;
   Effects effects_;
@@ -152,6 +161,8 @@ class Execution {
   size_t body_offset_ = 0;
   int64_t deleted_count_ = 0;
   RangeRead range_read_;
+  KeyTree::Path single_put_path_;  // The check of a put outside a transaction finds the key for its write.
+  std::optional<NameConflict> name_conflict_;
   std::map<LeaseId, bool> pending_lease_exists_;  // whether each lease exists after the operations checked so far
   std::vector<size_t> record_operation_indexes_;
 

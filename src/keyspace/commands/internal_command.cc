@@ -115,7 +115,7 @@ ErrorId decode(ByteView bytes, InternalCommand& out) {
     uint8_t kind = reader.fixed<uint8_t>();
     guard.key = reader.sized();
     guard.number = reader.varint();
-    if (kind < 1 || kind > static_cast<uint8_t>(Guard::Kind::kNoGroup)) reader.reject();
+    if (kind < 1 || kind > static_cast<uint8_t>(Guard::Kind::kNoPlainChild)) reader.reject();
     if (kind >= static_cast<uint8_t>(Guard::Kind::kNoNewerClaim) && !guard.key.ends_with('/')) reader.reject();
     if (!reader.ok()) return ErrorId::kMalformed;
     guard.kind = static_cast<Guard::Kind>(kind);

@@ -40,6 +40,9 @@ struct Guard {
     // These two are about the leased keys directly below the prefix `key`, and need feature level 10.
     kNoNewerClaim = 6,  // none was created after revision `number`
     kNoGroup = 7,       // the oldest is not a group's member: a session's key that is not named after the session
+    // No key without a lease lies directly below the prefix `key`. This needs feature level 13, and fails with
+    // kPlainKeyBelowName, because planning the command again would not help.
+    kNoPlainChild = 8,
   };
   Kind kind = Kind::kCompare;
   ByteView key;  // the record's key for kRecordVersion, or the encoded Compare for kCompare

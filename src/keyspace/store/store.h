@@ -40,6 +40,8 @@ class Store {
   // Writes a key and returns the new version, whose `previous` is null if the key is new. `revision` must be above
   // visible_revision() and at least written_revision().
   Version* put(ByteView key, ByteView value, int64_t lease, int64_t revision);
+  // Like put(), for a key that has just been looked up with KeyTree::find().
+  Version* append(KeyTree::Path& path, ByteView key_bytes, ByteView value, int64_t lease, int64_t revision);
   // Like put(), but keeps the key's current value (etcd's ignore_value).
   Version* put_keeping_value(ByteView key, int64_t lease, int64_t revision);
   // Keeps the key, which must be live, in its line until it is deleted.
@@ -124,7 +126,6 @@ class Store {
   Version* make_version(Key* key, const NewVersion& fields);
   Key* make_key(ByteView bytes);
   void free_version(Version* version);
-  Version* append(KeyTree::Path& path, ByteView key_bytes, ByteView value, int64_t lease, int64_t revision);
   void append_to_event_log(Version* version);
   void free_event(Version* event);
   [[nodiscard]] int64_t freeable_revision_limit() const;

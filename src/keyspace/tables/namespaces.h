@@ -57,6 +57,7 @@ inline constexpr auto kOwnedRecordKinds =
     std::to_array<OwnedKind>({{.start = "balance/"},
                               {.start = "candidate/"},
                               {.start = "claim/", .is_followed_by_key = true},
+                              {.start = "closed/"},
                               {.start = "decided/"},
                               {.start = "declared/"},
                               {.start = "drain/"},

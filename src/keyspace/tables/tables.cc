@@ -212,6 +212,8 @@ void Tables::put_record(ByteView name, ByteView value, LeaseId lease, LogIndex i
   if (!added) namespaces_.add_record(key, record.value.size(), -1);
   namespaces_.add_record(key, value.size(), 1);
   if (name.starts_with(kNamespaceRecordPrefix)) namespaces_.define(name.substr(kNamespaceRecordPrefix.size()), value);
+  if (has_prefix(name, kClosedQueueRecordPrefix))
+    closed_queues_.set(name.substr(kClosedQueueRecordPrefix.size()), value);
   if (record.lease != lease) {
     auto old = leases_.find(record.lease);
     if (old != leases_.end()) old->second.records.erase(key);
@@ -235,6 +237,7 @@ void Tables::erase_record(ByteView name) {
   output_bytes_ -= output_bytes_of(key, at->second.value.size());
   namespaces_.add_record(key, at->second.value.size(), -1);
   if (key.starts_with(kNamespaceRecordPrefix)) namespaces_.define(key.substr(kNamespaceRecordPrefix.size()), {});
+  if (has_prefix(key, kClosedQueueRecordPrefix)) closed_queues_.erase(key.substr(kClosedQueueRecordPrefix.size()));
   --record_counts_[bucket_of(key)];
   records_.erase(at);
   if (key == kAccessRulesVersionKey) access_rules_version_ = 0;

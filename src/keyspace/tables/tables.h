@@ -20,6 +20,7 @@
 #include "base/types.h"
 #include "keyspace/common/limits.h"
 #include "keyspace/common/version.h"
+#include "keyspace/tables/closed_queues.h"
 #include "keyspace/tables/namespaces.h"
 
 namespace conclave::keyspace {
@@ -130,6 +131,7 @@ class Tables {
   [[nodiscard]] uint64_t rules_version() const { return access_rules_version_; }
   [[nodiscard]] const Namespaces& namespaces() const { return namespaces_; }
   [[nodiscard]] Namespaces& namespaces() { return namespaces_; }
+  [[nodiscard]] const ClosedQueues& closed_queues() const { return closed_queues_; }
   [[nodiscard]] bool is_visible(const Lease& lease) const {
     return command_committed_ ? !lease.is_being_revoked : !lease.is_being_granted;
   }
@@ -183,6 +185,7 @@ class Tables {
   int64_t output_bytes_ = 0;
   uint64_t access_rules_version_ = 0;
   Namespaces namespaces_;
+  ClosedQueues closed_queues_;
   bool command_committed_ = true;
   uint64_t digest_ = 0;
   std::vector<TablesSnapshot*> open_snapshots_;

@@ -9,6 +9,7 @@
 #include "base/key_layout.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/timer_record.h"
+#include "coordination/names/name_owners.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
@@ -104,7 +105,7 @@ void add_undeclared_queue(const SavedKey& key, SavedKeys& saved) {
   if ((key.delay_ms == 0 && key.facts.empty()) || saved.pools.contains(key.parent)) return;
   const std::string origin = queue_of_dead_letters(key.parent);
   const std::string& queue = origin.empty() || key.delay_ms > 0 ? key.parent : origin;
-  saved.queues.try_emplace(queue);
+  if (const auto [added, is_new] = saved.queues.try_emplace(queue); is_new) added->second.set_open(true);
 }
 
 }  // namespace
@@ -119,7 +120,11 @@ Result<SavedKeys> read_saved_keys(const std::string& path, std::string_view pref
   const keyspace::KeyspaceView view(*file.keyspace);
   SavedKeys saved{.backup_id = file.id.value(), .revision = view.revision().value()};
   for_each_key_with_prefix(view, kQueueKeyPrefix, [&](const keyspace::KeyValue& key) {
-    saved.queues.emplace(key.key.substr(kQueueKeyPrefix.size()), coordination::decode_queue_settings(key.value));
+    const ByteView name = key.key.substr(kQueueKeyPrefix.size());
+    v1::QueueSettings settings = coordination::decode_queue_settings(key.value);
+    // A queue that comes back must take the puts that it took then.
+    if (coordination::is_open(view, name)) settings.set_open(true);
+    saved.queues.emplace(name, std::move(settings));
   });
   for_each_key_with_prefix(view, kPoolKeyPrefix, [&](const keyspace::KeyValue& key) {
     saved.pools.emplace(key.key.substr(kPoolKeyPrefix.size()));

@@ -2,7 +2,7 @@
 conclave_test(compat_test
   SOURCES access_test.cc commands_test.cc directory_test.cc golden.cc golden_test.cc namespaces_test.cc pools_test.cc queues_test.cc
     timers_test.cc values.cc
-    claim_rules_test.cc claims_test.cc log_test.cc messages_test.cc schedules_test.cc
+    claim_rules_test.cc name_rules_test.cc claims_test.cc log_test.cc messages_test.cc schedules_test.cc
   DEPENDS conclave_coordination_checks conclave_server conclave_trace_disk)
 
 # The server itself on a directory that was written at level 1.

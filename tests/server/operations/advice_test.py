@@ -10,12 +10,13 @@ import re
 import shutil
 import signal
 import subprocess
+import tarfile
 import time
 import unittest
 
 from advice import Advice
 
-from harness import HOST, cluster, suite
+from harness import HOST, ROOT, cluster, suite
 from harness.calls import Refused, call, encoded
 from harness.child import Child
 from harness.codes import FALSE, UNAVAILABLE
@@ -336,6 +337,24 @@ class Work(Advice):
         self.conclave("queue", "create", "emails", "--paused")
         self.type(*self.advice_for("queue_paused"))
         self.wait_healed("queue_paused")
+
+    def test_advice_for_queue_open_by_default(self):
+        servers = self.make_cluster(1)
+        server = servers.servers[0]
+        server.arguments = ["--name", "n1", "--join", f"n1={HOST}:{server.peer_port}"]
+        with tarfile.open(ROOT / "tests/formats/upgrade/archives/0.7.0.tar.xz") as archive:
+            archive.extractall(servers.directory / "old")
+        self.conclave("snapshot", "restore", servers.directory / "old/backup.db", "--data", server.data, *server.arguments,
+                      "--above", "1000000")
+        servers.start()
+        self.environment |= {"CONCLAVE_USER": "root", "CONCLAVE_PASSWORD": "saved-data"}
+        self.conclave("setting", "feature-level", "raise")
+        queues = [queue["name"] for queue in self.json("queue", "status", code=None)]
+        for _ in queues:
+            close, _ = self.advice_for("queue_open_by_default")
+            self.type(close)
+        self.wait_healed("queue_open_by_default")
+        self.conclave("kv", "put", f"{queues[0]}/stray", "data", code=FALSE)
 
     def test_advice_for_schedule_paused(self):
         self.start_alone()

@@ -1,4 +1,5 @@
 import { checkCount, checkMs, checkNumber, checkOptions } from "../checks";
+import { invalid } from "../errors";
 import * as limits from "../generated/limits";
 
 /** A setting that is absent has its default, or stays as it is. Limits hold across all workers, and zero removes one. */
@@ -18,6 +19,8 @@ export interface QueueSettings {
   paused?: boolean;
   /** How long a done task is remembered with its result. Not at all by default. */
   keepResultMs?: number;
+  /** Any put directly below the queue's name is a task. A new queue is closed by default. */
+  open?: boolean;
 }
 
 type Check = (option: string, value: number) => unknown;
@@ -35,6 +38,11 @@ const CHECKS: Record<keyof QueueSettings, Check> = {
   uniqueForMs: time,
   paused: (_, value) => Boolean(value),
   keepResultMs: time,
+  // The string "false" from an environment variable must not open a queue.
+  open: (option, value: unknown) => {
+    if (typeof value !== "boolean") throw invalid(`${option} must be true or false, not a ${typeof value}`);
+    return value;
+  },
 };
 const NAMES = Object.keys(CHECKS) as (keyof QueueSettings)[];
 
@@ -53,5 +61,6 @@ export function queueFields(settings: QueueSettings): Record<string, unknown> {
 /** @internal */
 export function queueSettingsFrom(fields: Record<string, unknown> = {}): QueueSettings {
   const given = NAMES.filter(name => fields[fieldOf(name)] !== undefined);
-  return Object.fromEntries(given.map(name => [name, name === "paused" ? fields.paused : Number(fields[fieldOf(name)])]));
+  const valueOf = (field: unknown) => (typeof field === "boolean" ? field : Number(field));
+  return Object.fromEntries(given.map(name => [name, valueOf(fields[fieldOf(name)])]));
 }

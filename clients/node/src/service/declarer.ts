@@ -34,7 +34,7 @@ export class Declarer {
 
   async declareQueue(name: string, settings: Record<string, unknown>): Promise<void> {
     // A declaration never pauses, but a new queue can begin paused.
-    if (settings.paused) await this.#create({ kind: "queue", name, settings: { paused: true } });
+    if (settings.paused) await this.#create({ kind: "queue", name, settings: { paused: true, ...(settings.open ? { open: true } : {}) } });
     await this.#declare({ kind: "queue", name, settings });
   }
 

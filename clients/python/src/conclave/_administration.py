@@ -264,6 +264,7 @@ class QueueSettings(TypedDict, total=False):
     unique_for: float
     paused: bool
     keep_result: float  #: A task that is done is remembered with its result for this long. By default it is not.
+    open: bool  #: Any put directly below the queue's name is a task. A new queue is closed by default.
 
 
 @dataclass(frozen=True)
@@ -347,7 +348,7 @@ def _wire_settings(settings: QueueSettings) -> Message:
             if not isinstance(value, numbers.Real) or not (value == 0 or 0.01 <= float(value) <= 1e6):
                 raise Rejected("INVALID_OPTIONS", f"{name} must be from 0.01 to 1,000,000, or 0 for no limit, not {value!r}")
             fields[name] = float(value)
-        elif name == "paused":
+        elif name in ("paused", "open"):
             if not isinstance(value, bool):
                 raise Rejected("INVALID_OPTIONS", f"{name} must be True or False, not {value!r}")
             fields[name] = value

@@ -62,7 +62,8 @@ class Declarer:
         engine, what = self._engine, subject("queue", queue)
         if settings.get("paused"):
             # A declaration never pauses, but a new queue can begin paused.
-            await _declare(engine, what, lambda: create_queue(engine, queue, paused=True))
+            first = QueueSettings(paused=True, open=True) if settings.get("open") else QueueSettings(paused=True)
+            await _declare(engine, what, lambda: create_queue(engine, queue, **first))
         await self.declare("queue", queue, _wire_settings(settings))
 
     async def declare_queues(self, queues: Mapping[str, QueueSettings]) -> None:

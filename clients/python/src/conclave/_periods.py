@@ -151,7 +151,7 @@ class PeriodicEnqueuer:
             # A plain put would neither declare the queue nor notice a pool of its name.
             await self._engine.cluster.call("/v1/queue/create", {"name": self._queue}, is_read=True)
         except Rejected as error:
-            if error.reason in ("IS_A_POOL", "INVALID_REQUEST"):
+            if error.reason in ("IS_A_POOL", "NAME_TAKEN", "INVALID_REQUEST"):
                 raise
         claim = LockClaim(self._engine, self, self._lock, wait=None, shared=False, at_once=1, lock_delay=0, note="", ride_out=False)
         try:

@@ -171,6 +171,7 @@ struct QueueSettings {
   std::optional<std::chrono::milliseconds> unique_for{};
   std::optional<bool> paused{};
   std::optional<std::chrono::milliseconds> keep_result{};  // how long a finished task is kept with its result
+  std::optional<bool> open{};  // Any put directly below the queue's name is a task. A new queue is closed by default.
 };
 
 struct TaskDescription {
@@ -222,6 +223,7 @@ struct QueueDescription {
   int64_t retrying = 0;                      // those of `later` that wait because they have failed
   std::chrono::milliseconds failing_for{0};  // how long nearly all attempts have failed, if that is a minute or more
   std::vector<ErrorCount> errors{};          // the commonest, among up to 1,000 tasks; only describe_queue() sets them
+  bool is_open = false;                      // also if the setting `open` has never been given
 };
 struct Retried {
   int64_t tasks = 0;

@@ -131,7 +131,8 @@ inline constexpr char kWouldBlock[] = "WOULD_BLOCK";
 
 // The session has already joined under that name, or is waiting to join.
 inline constexpr char kAlreadyMember[] = "ALREADY_MEMBER";
-// The name is in use by something of another kind: a plain key, a lock, an election or a group's member.
+// The name is in use by something of another kind: a plain key, a lock, an election, a group's member or a queue's
+// task.
 inline constexpr char kNameTaken[] = "NAME_TAKEN";
 // The session is not a member under that name.
 inline constexpr char kNotMember[] = "NOT_MEMBER";
@@ -146,8 +147,8 @@ inline constexpr char kTooManyGroups[] = "TOO_MANY_GROUPS";
 inline constexpr char kAlreadyServes[] = "ALREADY_SERVES";
 // A guard of the call does not hold, so nothing was enqueued.
 inline constexpr char kGuardFailed[] = "GUARD_FAILED";
-// The queue has workers and cannot be deleted, a dead task cannot be retried while a worker or a task has its name, or
-// a schedule's last run is not finished.
+// The queue has workers or tasks and cannot be deleted, a dead task cannot be retried while a worker or a task has its
+// name, or a schedule's last run is not finished.
 inline constexpr char kInUse[] = "IN_USE";
 // The name belongs to a pool, not to a queue.
 inline constexpr char kIsAPool[] = "IS_A_POOL";

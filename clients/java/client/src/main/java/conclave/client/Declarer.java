@@ -39,7 +39,9 @@ final class Declarer {
   void declareQueue(String queue, QueueSettings settings) throws InterruptedException {
     if (settings.paused().orElse(false)) {
       // A declaration never pauses, but a new queue can begin paused.
-      declare(queue, "QUEUE_DIFFERS", () -> new Queues(engine).create(queue, QueueSettings.none().paused(true)))
+      QueueSettings paused = QueueSettings.none().paused(true);
+      QueueSettings first = settings.open().orElse(false) ? paused.open(true) : paused;
+      declare(queue, "QUEUE_DIFFERS", () -> new Queues(engine).create(queue, first))
           .ifPresent(objection -> tolerate(queue, objection));
     }
     declareSettings("queue", queue, settings.fields);

@@ -7,6 +7,7 @@ import conclave.client.wire.Message;
 import java.time.Duration;
 import java.util.HexFormat;
 import java.util.List;
+import java.util.Set;
 
 /** Enqueues a task once in each period. */
 final class PeriodicEnqueuer implements Engine.Activity {
@@ -119,7 +120,7 @@ final class PeriodicEnqueuer implements Engine.Activity {
       // A plain put would neither declare the queue nor notice a pool of its name.
       engine.call("/v1/queue/create", Message.of("name", queue), Effect.READ);
     } catch (RejectedException refusal) {
-      if (refusal.reason().equals("IS_A_POOL") || refusal.reason().equals("INVALID_REQUEST")) {
+      if (Set.of("IS_A_POOL", "NAME_TAKEN", "INVALID_REQUEST").contains(refusal.reason())) {
         throw refusal;
       }
     }

@@ -105,6 +105,16 @@ public final class QueueSettings {
     return read("keep_result_ms", QueueSettings::millis);
   }
 
+  /** Sets whether any put directly below the queue's name is a task. A new queue is closed by default. */
+  public QueueSettings open(boolean value) {
+    return with("open", value);
+  }
+
+  /** Returns whether any put directly below the queue's name is a task. */
+  public Optional<Boolean> open() {
+    return read("open", Boolean::valueOf);
+  }
+
   boolean keepsResults() {
     return fields.number("keep_result_ms") > 0;
   }
