@@ -4,10 +4,9 @@
 #include <optional>
 #include <utility>
 
-#include <fmt/format.h>
-
 #include "api/etcd/measured_read.h"
 #include "base/mark.h"
+#include "conclave/v1/session.pb.h"
 #include "coordination/common/refusal.h"
 #include "keyspace/commands/validate.h"
 #include "keyspace/store/txn_read.h"
@@ -50,7 +49,8 @@ class WriteCall : public Base {
     if (reply.error == ErrorId::kNone) return answer(this->context().response(reply.revision, reply.body));
     const std::optional<coordination::DetailedRefusal> conflict = coordination::name_conflict_of(reply);
     if (!conflict) return fail(reply.error);
-    fail(conflict->code, fmt::format("{}: {}", conflict->reason, conflict->message));
+    // The libraries know etcd's errors by their texts. This text names a key, so they need its reason.
+    this->finish(status_of(coordination::native_error(*conflict)));
   }
 
  private:
