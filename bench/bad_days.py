@@ -254,7 +254,7 @@ def failing(day: Day) -> None:
 
 
 def dead(day: Day) -> None:
-    day.command("queue", "create", "emails")
+    day.command("queue", "create", "emails", "--open")
     day.put_keys("emails.dead/", 20_000 * day.scale)
     with day.measure("retry of dead tasks"):
         day.command("queue", "retry", "emails", "--all")
@@ -262,7 +262,7 @@ def dead(day: Day) -> None:
 
 
 def dead_queries(day: Day) -> None:
-    day.command("queue", "create", "emails")
+    day.command("queue", "create", "emails", "--open")
     day.put_keys("emails.dead/", 100_000 * day.scale)
     with day.measure("queries of dead tasks"):
         look_at_errors(day, "emails.dead")

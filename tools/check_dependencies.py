@@ -42,8 +42,8 @@ ALLOWED = {
 # A header at the top that the subfolders need has its own place in the row.
 SUBFOLDERS = {
     "keyspace": ("common", "store", "watch", "tables", "commands"),
-    "coordination": ("common", "session", "timer", "work", "claims", "inspection", "lock", "election", "group", "pool", "schedule",
-                     "queue", "move"),
+    "coordination": ("common", "session", "timer", "work", "claims", "names", "inspection", "lock", "election", "group", "pool",
+                     "schedule", "queue", "move"),
     "node": ("storage", "common", "leases", "settings", "membership", "requests", "health"),
     "api": ("common", "admission", "gate", "call", "auth", "cluster", "etcd", "native", "namespaces", "timeline", "monitoring",
             "json"),

@@ -42,6 +42,7 @@ class AcrossLanguages(Scenario):
             outcome = self.ask("queue/outcome", queue=queue, task=task, wait_ms=1000)
             return outcome if outcome.get("state") == "DONE" or outcome.get("error") else None
 
+        self.open_queue(queue)
         self.put(f"{queue}/{task}", value if isinstance(value, bytes) else json.dumps(value))
         return wait_until(f"{queue}/{task} is done or has failed", finished)
 

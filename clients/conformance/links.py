@@ -185,7 +185,7 @@ class LongLinks(OnALink):
         self.assertTrue(answer.get("keys") == values, answer.get("reason"))
 
     def test_renewals_pass_large_tasks(self):
-        self.ask("queue/create", name="queue")
+        self.open_queue("queue")
         for number in range(32):
             self.put(f"queue/{number}", "v" * 2**16)
         driver = self.driver_on_link(ttl=6)

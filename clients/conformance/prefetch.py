@@ -35,7 +35,7 @@ class Prefetch(ForSomeLanguages):
         wait_until(what, is_reached, pause=0.05)
 
     def worker(self, **settings):
-        self.ask("queue/create", name=self.name, settings=settings)
+        self.ask("queue/create", name=self.name, settings=settings | {"open": True})
         driver = self.driver()
         driver.do("work", at_once=2)
         return driver

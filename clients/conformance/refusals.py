@@ -67,6 +67,7 @@ class Refusals(IsolatedScenario):
         driver = self.driver(endpoints=self.proxy_that_forbids(is_first_use).endpoint)
         self.ask("pool/create", name="pool")
         self.put("pool/1")
+        self.open_queue("queue")
         self.put("queue/task", "hold")
         driver.do("elect", name="election")
         driver.do("serve", name="pool", worker="w")

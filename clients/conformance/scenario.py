@@ -182,6 +182,7 @@ class Scenario(unittest.TestCase):
         """The driver then holds a lock, a term and an item, is a member of "group", and works on "queue"."""
         self.ask("pool/create", name="pool")
         self.put("pool/1")
+        self.open_queue("queue")
         driver.lock()
         driver.do("elect", name="election")
         driver.do("join", name="group", member="m")
@@ -227,6 +228,10 @@ class Scenario(unittest.TestCase):
 
     def put(self, key, value=""):
         self.ask("/v3/kv/put", key=encoded(key), value=encoded(value))
+
+    def open_queue(self, name: str) -> None:
+        """Makes every put below the name a task, also in a queue that a worker has declared."""
+        self.ask("queue/create", name=name, settings={"open": True})
 
     def exists(self, key):
         return "kvs" in self.ask("/v3/kv/range", key=encoded(key))

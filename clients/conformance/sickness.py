@@ -70,6 +70,7 @@ class Sickness(Scenario):
         holder.lock(name=name)
         holder.expect("granted", name=name)
         self.sicken(holder, how)
+        self.open_queue(f"{self.name}.queue")
         self.put(f"{self.name}.queue/t", "never")
         holder.do("work", name=f"{self.name}.queue")
         holder.expect("ended", name=f"{self.name}.queue/t")
@@ -160,6 +161,7 @@ class Sickness(Scenario):
         pool = f"{self.name}.pool"
         self.ask("pool/create", name=pool)
         self.put(f"{pool}/begun")
+        self.open_queue(self.name)
         self.put(f"{self.name}/begun", "hold")
         worker, other = self.driver(), self.driver()
         worker.do("work", at_once=8)
@@ -188,6 +190,7 @@ class Sickness(Scenario):
     # ---- Handlers ----
 
     def start_task(self, value, **options):
+        self.open_queue(self.name)
         self.put(f"{self.name}/t", value)
         worker = self.driver(**options)
         worker.do("work")

@@ -36,6 +36,30 @@ func start(t *testing.T, service *conclave.Service) {
 	must(0, service.WaitReady(ctx))
 }
 
+func TestATransactionEnqueuesOnlyIntoAQueueThatIsDeclaredOpen(t *testing.T) {
+	t.Parallel()
+	client, service, name, yes := connect(t), newService(t), nameOf(t), conclave.Ptr(true)
+	put := func(queue string) error {
+		return errorOf(client.Txn(ctx, conclave.Txn{Put: map[string][]byte{name + queue + "/t": []byte(`{"id":17}`)}}))
+	}
+	must(client.CreateQueue(ctx, name+"-created", conclave.QueueSettings{Open: yes}))
+	// A queue that begins paused is created before it is declared, and must take this task then.
+	must(0, put("-paused"))
+	service.DeclareQueue(name+"-paused", conclave.QueueSettings{Open: yes, Paused: yes})
+	service.Work(name+"-paused", idle, conclave.WorkOptions{})
+	service.Work(name+"-closed", idle, conclave.WorkOptions{})
+	job := jobOn(name + "-typed")
+	job.Settings.Open = yes
+	job.Handle(service, describeOrder)
+	start(t, service)
+	for _, queue := range []string{"-created", "-paused", "-typed"} {
+		equal(t, must(client.DescribeQueue(ctx, name+queue)).Settings.Open, yes)
+		equal(t, put(queue), nil)
+	}
+	equal(t, must(job.Task(client, "t").Result(ctx)), `17 "", attempt 1`)
+	fails(t, put("-closed"), "NAME_TAKEN", conclave.ErrRejected)
+}
+
 func TestAJobHasItsOptionsItsTaskAndTheHookAroundIt(t *testing.T) {
 	t.Parallel()
 	client, service, job := connect(t), newService(t), jobOn(nameOf(t))

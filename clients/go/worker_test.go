@@ -97,6 +97,7 @@ func TestADrainEndsAlthoughAReportGetsNoAnswer(t *testing.T) {
 
 func TestATaskGuardsWhatItEnqueuesAndCompletesItself(t *testing.T) {
 	client, queue, large := connect(t), nameOf(t), bytes.Repeat([]byte("x"), 100_000)
+	must(client.CreateQueue(ctx, queue, conclave.QueueSettings{Open: conclave.Ptr(true)}))
 	must(client.Put(ctx, queue+"/t", large))
 	equal(t, client.Work(ctx, queue, func(ctx context.Context, task *conclave.Task) error {
 		defer client.Drain()

@@ -65,7 +65,7 @@ def python_calls(client):
             "put_task": lambda: client.enqueue("py/tasks", "value"),
             "enqueue_if_absent": lambda: client.enqueue("py/tasks", "value", name="u", if_absent=True),
             "create_queue": lambda: client.create_queue("py/queue", attempts=3),
-            "describe_queue": lambda: client.describe_queue("queue"), "purge_queue": lambda: client.purge_queue("py/none")}
+            "describe_queue": lambda: client.describe_queue("queue"), "purge_queue": lambda: client.purge_queue("paused")}
 
 
 def reason_of(call):

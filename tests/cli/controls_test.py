@@ -102,6 +102,33 @@ class Queues(OnOneServer):
     def test_an_error_that_ends_in_a_blank_reaches_the_user(self):
         self.assertIn("NO_QUEUE", self.refusal("queue", "status", "other ", code=FALSE))
 
+    def test_only_an_open_queue_takes_plain_puts(self) -> None:
+        self.assertIn("queue set q --open", self.refusal("kv", "put", "q/a", "value", code=FALSE))
+        self.assertIs(self.json("queue", "status", "q")["queue"]["open"], False)
+        self.refusal("queue", "set", "q", "--open", "--closed", code=USAGE)
+        self.assertIn("--open", self.conclave("queue", "set", "q", "--open"))
+        self.conclave("kv", "put", "q/a", "value")
+        self.wait_for_state("a", "WAITING")
+        self.assertIn("queue set", self.refusal("queue", "create", "q", "--closed", code=FALSE))
+        self.assertIn("--closed", self.conclave("queue", "set", "q", "--closed"))
+        self.refusal("kv", "put", "q/b", "value", code=FALSE)
+        self.assertEqual(self.json("queue", "take", "q")["task"], "a")
+
+    def test_only_an_open_queue_is_deleted_with_tasks_left(self) -> None:
+        self.put("a")
+        self.assertIn("`conclave queue purge q`", self.refusal("queue", "delete", "q", code=FALSE))
+        self.conclave("queue", "failed", self.json("queue", "take", "q")["ticket"], "--no-retry")
+        self.assertIn("`conclave queue purge q --dead`", self.refusal("queue", "delete", "q", code=FALSE))
+        self.conclave("queue", "purge", "q", "--dead")
+        self.assertEqual(self.conclave("queue", "delete", "q"), "deleted queue 'q'\n")
+
+        self.conclave("queue", "create", "q", "--open")
+        self.put("a")
+        self.assertIn("keys are kept", self.conclave("queue", "delete", "q"))
+        for verb in ("purge", "q"), ("cancel", "q", "a"), ("create", "q"):
+            self.assertIn("'q/a'", self.refusal("queue", *verb, code=FALSE))
+        self.assertEqual(self.conclave("kv", "get", "q/a"), "value\n")
+
     def test_a_failure_can_choose_its_retry(self):
         for task in "65", "75":
             self.put(task)
@@ -133,6 +160,7 @@ class Queues(OnOneServer):
             self.conclave("queue", "retry", "q", "--all", code=None)
 
     def test_a_pass_that_is_cut_short_says_how_far_it_came(self):
+        self.conclave("queue", "set", "q", "--open")
         server = self.cluster.servers[0]
         for first in range(0, 5000, 100):
             call(server, "/v3/kv/txn", success=[{"request_put": {"key": encoded(f"q.dead/{first + n}")}} for n in range(100)])

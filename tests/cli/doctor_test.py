@@ -52,6 +52,7 @@ class Doctor(Shell):
         waiter = self.queue_up(name)
         self.assertNotIn("long_wait", self.findings())
         self.conclave("pool", "create", "shards", "--shards", "2")
+        self.conclave("queue", "create", "emails", "--open")
         self.conclave("queue", "put", "emails", "text")
         self.conclave("queue", "take", "emails")
         self.conclave("queue", "put", "emails", "text")
@@ -71,7 +72,7 @@ class Doctor(Shell):
 
     def test_a_remedy_works_for_a_name_that_looks_like_a_flag(self):
         self.start_cluster()
-        self.conclave("queue", "create", "--", "-mail")
+        self.conclave("queue", "create", "--open", "--", "-mail")
         self.conclave("kv", "put", "--", "-mail.dead/old", "text")
         self.assertIn("\nold\n", self.follow_advice(self.findings()["dead_tasks"]))
         self.assertNotIn("dead_tasks", self.findings())

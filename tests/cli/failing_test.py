@@ -15,7 +15,7 @@ class WithAQueue(shell.Shell):
     def setUp(self):
         super().setUp()
         self.server = self.start_cluster().servers[0]
-        self.conclave("queue", "create", "q")
+        self.conclave("queue", "create", "q", "--open")
 
     def put_keys(self, prefix, count, value=""):
         for first in range(0, count, 100):
@@ -103,6 +103,7 @@ class Mending(WithAQueue):
         self.assertEqual((log.read_text().count("began"), log.read_text().count("ended")), (20_000 - deleted,) * 2)
 
     def test_a_retry_leaves_its_team_some_of_the_write_rate(self):
+        self.conclave("queue", "create", "team/q", "--open")
         self.put_keys("team/q.dead/", 300, "x" * 1000)
         self.conclave("namespace", "create", "team", "--write-rate", "100KiB/s")
         retry = self.start("queue", "retry", "team/q", "--all")
@@ -112,6 +113,7 @@ class Mending(WithAQueue):
         retry.wait_for("retrying 300 tasks")
 
     def test_a_retry_ends_beside_a_team_that_uses_its_whole_write_rate(self):
+        self.conclave("queue", "create", "team/q", "--open")
         self.put_keys("team/q.dead/", 5)
         self.conclave("namespace", "create", "team", "--write-rate", "100KiB/s")
         self.start("lock", "busy", "--", "sh", "-c", f"while :; do conclave kv put team/key {'x' * 30_000}; done")

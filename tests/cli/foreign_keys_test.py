@@ -84,6 +84,14 @@ class ForeignKeys(Shell):
         self.assertEqual((owner["is_moved"], owner["note"]), (True, "a put changed its lease"))
         self.assertIn("save its value, delete it, and put it again", self.advice())
 
+    def test_group_leave_removes_no_claim(self) -> None:
+        self.hold("of-session")
+        self.put("of-etcd/1a", 26)
+        for name in "of-session", "of-etcd":
+            key = self.json("kv", "ls", f"{name}/")["kvs"][0]["key"]
+            self.assertIn("locks break", self.refusal("group", "leave", *key.split("/"), code=FALSE))
+            self.conclave("kv", "get", key)
+
     def test_the_advice_deletes_an_odd_key_and_not_its_neighbour(self):
         for key in b"web/k\xf6ln", b"web/k\\xf6ln", b"web/a\0b", b"web/1a":
             self.put(key, 26)

@@ -164,7 +164,7 @@ class Keys(Restores):
         self.put("app/created", "new")
         self.put("app/changed", "new")
         self.put("app/leased", "new", lease=self.lease())
-        self.conclave("queue", "create", "app/jobs")
+        self.conclave("queue", "create", "app/jobs", "--open")
         waiting.type("y\n")
         waiting.wait_for("4 keys could not be restored")
         self.assertEqual(waiting.wait(), FALSE)
@@ -221,6 +221,7 @@ class Keys(Restores):
         self.conclave("queue", "put", "pay/mail", "x", "--task", "a")
         self.put("other/key")
         self.save()
+        self.conclave("queue", "purge", "pay/mail")
         self.wipe("pay/")
         self.conclave("namespace", "set", "pay", "--quota", "1MiB")
         (self.directory / "password").write_text("a long password")
@@ -242,7 +243,7 @@ class Keys(Restores):
 
 class Tasks(Restores):
     def test_work_comes_back_only_with_the_flag_and_as_it_was(self):
-        self.conclave("queue", "create", "app/mail", "--attempts", "2", "--backoff", "1h")
+        self.conclave("queue", "create", "app/mail", "--open", "--attempts", "2", "--backoff", "1h")
         for name, flags in (("y-dead", ["--no-retry"]), ("x-dead", ["--no-retry"]), ("failed", [])):
             self.conclave("queue", "put", "app/mail", "x", "--task", name)
             self.fail_next("app/mail", *flags)
@@ -265,7 +266,7 @@ class Tasks(Restores):
         self.assertEqual((list(self.values("app/")), self.json("queues")["queues"]), ([b"app/mail/nested/key"], []))
         self.restore("app/", "--tasks")
         self.assertEqual(self.values("app/"), before)
-        self.assertEqual(self.settings("app/mail"), {"attempts": 2, "backoff_ms": str(HOUR_MS), "paused": True})
+        self.assertEqual(self.settings("app/mail"), {"attempts": 2, "backoff_ms": str(HOUR_MS), "paused": True, "open": True})
         self.assertEqual(self.conclave("queues", "-o", "value"), "app/mail\n")
         self.assertEqual(self.json("sessions")["sessions"], [])
         for name in ("failed", "later"):
@@ -285,6 +286,7 @@ class Tasks(Restores):
         self.put("app/jobs/a")
         self.conclave("queue", "put", "app/shards", "x", "--task", "a")
         self.save()
+        self.conclave("queue", "purge", "app/shards")
         self.wipe("app/")
         self.conclave("queue", "create", "app/jobs", "--attempts", "3")
         self.conclave("queue", "delete", "app/shards")
@@ -296,9 +298,9 @@ class Tasks(Restores):
     def test_a_part_of_a_queue_and_then_the_rest(self):
         self.conclave("queue", "create", "jobs", "--attempts", "3")
         for name in ("bob:1", "acme:2", "acme:1", "bob:0"):
-            self.put(f"jobs/{name}")
+            self.conclave("queue", "put", "jobs", "x", "--task", name)
         self.save()
-        self.wipe("jobs/")
+        self.conclave("queue", "purge", "jobs")
         self.conclave("queue", "set", "jobs", "--attempts", "4")
         self.restore("jobs/acme:", "--tasks")
         self.assertEqual(self.settings("jobs"), {"attempts": 4, "paused": True})
@@ -306,8 +308,30 @@ class Tasks(Restores):
         self.restore("jobs", "--tasks")
         self.assertEqual(self.work_off("jobs"), ["bob:1", "bob:0"])
 
+    def test_a_closed_queue_stays_closed_and_an_open_one_comes_back_open(self) -> None:
+        self.conclave("queue", "create", "app/deleted-open", "--open")
+        queues = {"app/closed": False, "app/deleted-closed": False, "app/deleted-open": True}
+        for queue in queues:
+            self.conclave("queue", "put", queue, "x", "--task", "dead")
+            self.fail_next(queue, "--no-retry")
+            self.conclave("queue", "put", queue, "x", "--task", "a")
+            self.conclave("queue", "put", queue, "x", "--task", "later", "--delay", "1h")
+        before = self.values("app/")
+        self.save()
+        for queue in queues:
+            self.conclave("queue", "purge", queue)
+            self.conclave("queue", "purge", queue, "--dead")
+            if "deleted" in queue:
+                self.conclave("queue", "delete", queue)
+        self.restore("app/", "--tasks")
+        self.assertEqual(self.values("app/"), before)
+        for queue, is_open in queues.items():
+            self.assert_delayed(queue, "later")
+            self.assertIs(self.status(queue)["open"], is_open, queue)
+            self.conclave("kv", "put", f"{queue}/stray", "data", code=OK if is_open else FALSE)
+
     def test_unique_tasks_that_were_deleted_get_their_delays(self):
-        self.conclave("queue", "create", "jobs", "--unique-for", "24h")
+        self.conclave("queue", "create", "jobs", "--open", "--unique-for", "24h")
         for name in "ab":
             self.conclave("queue", "put", "jobs", "x", "--task", name, "--delay", "1h")
         self.save()
@@ -318,6 +342,7 @@ class Tasks(Restores):
             self.assert_delayed("jobs", name)
 
     def test_tasks_that_were_put_after_the_preview_stay(self):
+        self.conclave("queue", "create", "jobs", "--open")
         for name, flags in (("a", []), ("b", []), ("c", ["--delay", "1h"]), ("d", ["--delay", "1h"]), ("e", ["--delay", "1h"])):
             self.conclave("queue", "put", "jobs", "old", "--task", name, *flags)
         self.save()
@@ -334,7 +359,7 @@ class Tasks(Restores):
     def test_a_restore_that_waited_gives_way_to_a_later_one(self):
         self.conclave("queue", "put", "jobs", "x", "--task", "a")
         self.save()
-        self.wipe("jobs/")
+        self.conclave("queue", "purge", "jobs")
         waiting = self.ask("jobs/", "--tasks")
         self.restore("jobs/", "--tasks")
         self.assertEqual(self.work_off("jobs"), ["a"])
@@ -351,8 +376,8 @@ class Interrupted(Restores):
         super().setUp()
         self.conclave("queue", "put", "app/jobs", "x", "--task", "failed")
         self.fail_next("app/jobs", "--retry-after", "1h")
-        self.put("app/jobs/b")
-        self.put("app/jobs/a", "payload")
+        self.conclave("queue", "put", "app/jobs", "v", "--task", "b")
+        self.conclave("queue", "put", "app/jobs", "payload", "--task", "a")
         self.conclave("queue", "put", "app/jobs", "payload", "--task", "later", "--delay", "1h")
         self.put("app/key")
         self.save()
@@ -361,6 +386,7 @@ class Interrupted(Restores):
         return self.start("kv", "restore", "backup", prefix, "--tasks", "--yes", "--timeout", "60s", "--endpoints", relay.to(self.endpoint))
 
     def start_anew(self, relay):
+        self.conclave("queue", "purge", "app/jobs")
         for prefix in ("app/", "/conclave-restore/"):
             call(self.endpoint, "/v3/kv/deleterange", key=encoded(prefix), range_end=encoded(prefix[:-1] + "0"))
         return self.start_through(relay, "app/")

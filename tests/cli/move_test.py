@@ -40,7 +40,7 @@ class TwoClusters(shell.Shell):
         self.conclave("pool", "create", "pay/shards", "--shards", "4", "--rejoin", "7s")
         self.conclave("pool", "weigh", "pay/shards", "2=20")
         self.conclave("pool", "set", "pay/shards", "--moves-per-minute", "30")
-        self.conclave("queue", "create", "pay/mail", "--attempts", "2", "--backoff", "1h")
+        self.conclave("queue", "create", "pay/mail", "--open", "--attempts", "2", "--backoff", "1h")
         self.conclave("queue", "put", "pay/mail", "x", "--task", "done", "--unique-for", "1h")
         self.conclave("queue", "done", self.take("pay/mail")["ticket"])
         self.conclave("queue", "put", "pay/mail", "x", "--task", "failed")
@@ -57,7 +57,7 @@ class TwoClusters(shell.Shell):
         self.assertEqual((pool["rejoin_ms"], int(pool["moves_per_minute"])), ("7000", 30))
         self.assertRegex(self.conclave("pool", "weigh", "pay/shards", *where), r"\n2 +20\n")
         queue = self.json("queue", "status", "pay/mail", *where, code=FALSE)["queue"]
-        self.assertEqual((queue["settings"], queue["later"]), ({"attempts": "2", "backoff_ms": str(HOUR_MS)}, "2"))
+        self.assertEqual((queue["settings"], queue["later"]), ({"attempts": "2", "backoff_ms": str(HOUR_MS), "open": True}, "2"))
         self.assertEqual((task("failed")["attempts"], task("failed")["error"]), ("1", "no route"))
         for name, state in (("failed", "LATER"), ("later", "LATER"), ("done", "DONE")):
             self.assertEqual(task(name)["state"], state)
@@ -97,6 +97,9 @@ class Checks(TwoClusters):
         self.conclave(*self.move)
         self.assertEqual(self.keys(*self.there), keys)
         self.check_filled(*self.there)
+        self.assertEqual([self.json("queue", "status", name, *self.there, code=None)["queue"]["open"] for name in ("pay", "pay/mail")],
+                         [False, True])
+        self.assertIn("would be a task", self.refusal("kv", "put", "pay/stray", "data", *self.there, code=FALSE))
         self.assertEqual(self.json("namespaces", *self.there)["namespaces"][0]["limits"], {"stored_bytes": str(64 << 20)})
         self.assertGreater(int(self.json("kv", "get", keys[0][0], *self.there)["kvs"][0]["create_revision"]), token)
         taken = self.take("pay/mail", *self.there)
@@ -112,9 +115,9 @@ class Checks(TwoClusters):
         self.conclave("lock", "pay/l", "--", "true", code=PERMISSION)
         self.assertIn("has moved", self.refusal("namespace", "set", "pay", "--open", code=FALSE))
         self.conclave(*self.move, "--abort", code=FALSE)
-        self.conclave("kv", "put", "pay/new", "v", *self.there)
+        self.conclave("kv", "put", "pay/keys/new", "v", *self.there)
         self.conclave(*self.move)
-        self.conclave("kv", "get", "pay/new", *self.there)
+        self.conclave("kv", "get", "pay/keys/new", *self.there)
 
 
 class Moves(TwoClusters):

@@ -76,6 +76,7 @@ class Empty(Slips):
 
     def test_an_empty_name_stands_for_nothing(self):
         wait_until("the cluster has pools", lambda: self.run_command(CONCLAVE, "pool", "create", "p", code=None).returncode == OK)
+        self.conclave("queue", "create", "q", "--open")
         self.put("q/a")
         self.put("p/a")
         self.hold("job")
@@ -103,6 +104,7 @@ class Windows(Slips):
         self.conclave("kv", "ls", code=FALSE)
 
     def test_what_has_such_a_name_can_be_listed_and_deleted(self):
+        self.conclave("queue", "create", "q", "--open")
         for name in "job\r", "\ufeffjob":
             for delete in ("kv", "del", f"q/{name}"), ("kv", "txn", "--del", f"q/{name}"), ("queue", "cancel", "q", name):
                 self.put(f"q/{name}")

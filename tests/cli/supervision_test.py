@@ -87,6 +87,8 @@ class Cell:
     def begin(self):
         if self.verb == "pool":
             self.conclave("pool", "create", self.name)
+        if self.verb == "queue":
+            self.conclave("queue", "create", self.name, "--open")
         if self.verb in ("pool", "queue"):
             self.put("old")
         self.first = self.start("first", (self.link or self.test.server).endpoint)

@@ -164,7 +164,7 @@ class Teams(shell.Shell):
     def test_the_permission_for_a_queue_covers_its_dead_letters(self):
         self.enable()
         for queue in ("a", "b"):
-            self.conclave("queue", "create", queue)
+            self.conclave("queue", "create", queue, "--open")
             self.conclave("kv", "put", f"{queue}.dead/letter", "text")
         self.assertIn("letter", self.conclave("queue", "status", "a", *ANN, code=FALSE))
         self.assertIn("dead", self.conclave("queue", "show", "a", "letter", *ANN))

@@ -27,6 +27,7 @@ class Workers(shell.Shell):
         super().setUp()
         self.endpoint = self.start_cluster().endpoints
         wait_until("the cluster has pools", lambda: self.run_command(CONCLAVE, "pool", "create", "p", code=None).returncode == OK)
+        self.conclave("queue", "create", "q", "--open")
 
     def put(self, key, value=""):
         call(self.endpoint, "/v3/kv/put", key=encoded(key), value=encoded(value))
@@ -54,6 +55,7 @@ class Values(Workers):
 
     def test_a_task_gets_its_whole_value_or_fails(self):
         for channel in SAVE:
+            self.conclave("queue", "create", channel, "--open")
             worker = self.start_saving(["queue", "work"], channel, channel)
             for key, value in VALUES.items():
                 with self.subTest(channel=channel, value=key):
@@ -241,7 +243,7 @@ class Terminals(Workers):
         # With this TTL, the guardian's own deadline comes too late for the test.
         holder = start("lock", "held", "--ttl", "1h", "--", "sh", "-c", "touch begun; exec sleep 600")
         self.file("begun")
-        self.conclave("kv", "del", "held/", "--prefix")
+        self.conclave("locks", "break", "held", "--now", "--yes")
         self.assertEqual(holder.wait(), LOST)
         self.put("q/t")
         start("queue", "work", "q", "--", "sh", "-c", "[ $CONCLAVE_ATTEMPT = 2 ]")

@@ -29,6 +29,26 @@ test("a service declares and runs all kinds of work, stops, and starts again", a
   assert.deepEqual([...seen].sort(), ["item carts", "task job", "task nightly", "task plain", "term sweeper"]);
 });
 
+test("a transaction enqueues only into a queue that is declared open", async t => {
+  const client = shared.connect(t);
+  const put = queue => client.txn({ put: { [`${queue}/t`]: '{"a":1}' } });
+  await client.queue("open-created").create({ open: true });
+  // A queue that begins paused is created before it is declared, and must take this task then.
+  await put("open-paused");
+  const job = defineJob("open-typed", { ...KEEP, open: true });
+  const service = new Service(client)
+    .handle(job, ({ a }) => a + 1)
+    .work("open-paused", { settings: { open: true, paused: true } }, () => {})
+    .work("closed", () => {});
+  await service.start().ready();
+  for (const queue of ["open-created", "open-paused", "open-typed"]) {
+    assert.equal((await client.queue(queue).describe()).settings.open, true);
+    await put(queue);
+  }
+  assert.equal(await client.queue("open-typed").task("t").result(), 2);
+  await assert.rejects(put("closed"), { reason: "NAME_TAKEN" });
+});
+
 test("many jobs share one worker, and a result can be awaited before it has started", async t => {
   const client = shared.connect(t);
   const jobs = Array.from({ length: 40 }, (_, number) => defineJob(`many/${number}`, KEEP));

@@ -233,7 +233,7 @@ async def test_a_cancellation_that_leaks_from_a_function_is_a_failure(site):
         raise asyncio.CancelledError
 
     async with aio.connect() as client:
-        await client.put("q/t", "")
+        await client.enqueue("q", "", name="t")
         await client.work("q", function)
     assert site.tasks("q")[0]["attempts"] == 1
 
@@ -241,6 +241,7 @@ async def test_a_cancellation_that_leaks_from_a_function_is_a_failure(site):
 def test_the_end_of_the_event_loop_gives_running_tasks_back(site):
     async def main():
         client, started = aio.connect(ttl=3600), asyncio.Event()
+        await client.create_queue("q", open=True)
         await client.put("q/t", "")
         working = asyncio.create_task(client.work("q", lambda _: started.set() or for_ever()))
         await started.wait()

@@ -83,7 +83,7 @@ def test_the_queue(site, start):
             raise ConnectionError
 
     client, running = start(QUEUE, smtp=SimpleNamespace(send=send))
-    client.put("emails/1", "hello")
+    client.enqueue("emails", "hello")
     eventually(lambda: attempts and not site.tasks("emails"))
     client.drain()
     running.result(LIMIT)

@@ -42,6 +42,25 @@ def test_a_job_is_enqueued_before_its_first_worker_and_found_by_name(service, cl
     assert client.describe_queue("total").settings == {"keep_result": 60, "attempts": 3}
 
 
+def test_a_transaction_enqueues_only_into_a_queue_that_is_declared_open(service: conclave.Service, client: conclave.Client) -> None:
+    client.create_queue("created", open=True)
+    # A queue that begins paused is created before it is declared, and must take this task then.
+    client.put("paused/early", "")
+    service.work("paused", open=True, paused=True)(print)
+    service.work("plain", open=True)(print)
+    service.work("closed")(print)
+    total = service.job("typed", open=True, keep_result=60)(total_of)
+    with service:
+        service.wait_until_ready(LIMIT)
+        assert [client.describe_queue(name).settings["open"] for name in ("created", "paused", "plain", "typed")] == [True] * 4
+        client.txn(put={"orders/1": "paid", "typed/t": {"lines": [{"count": 2}]}, "paused/t": ""})
+        assert total.handle("t").result(LIMIT) == Line(2)
+        assert [task.name for task in client.queue_tasks("paused")] == ["early", "t"]
+        with raises(conclave.Rejected, "NAME_TAKEN"):
+            client.txn(put={"orders/2": "paid", "closed/t": ""})
+    assert client.get("orders/2") is None
+
+
 def test_the_options_of_an_enqueue(service, client):
     job = service.job("q")(total_of)
     tomorrow = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)

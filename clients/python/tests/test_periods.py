@@ -86,6 +86,8 @@ def test_every_enqueues_once_in_each_period_although_responses_are_lost(site, cl
             each.drain()
         eventually(lambda: all(each.done() for each in running))
     assert [each.result() for each in running] == [None] * 4 and len(seen) == len(set(seen))
+    with raises(Rejected, "NAME_TAKEN"):
+        client.put("q/record", "the queue is closed")
     name, _, start = seen[0].partition(":")
     # tests/libraries/cpp_and_python/periodic_test.cc expects the same name.
     assert name == "every-96b85a16" and int(start) % 200 == 0 and int(start) <= time.time() * 1000

@@ -68,6 +68,7 @@ def test_random_names_of_one_moment_are_neighbours(client):
 
 
 def test_a_retry_and_a_purge_add_up_their_parts(client):
+    client.create_queue("q")
     for _ in range(3):
         client.enqueue_many("q.dead", [""] * 100)
     assert client.retry_tasks("q") == conclave.Retried(300, 0)
@@ -132,7 +133,7 @@ def test_a_guard_refuses_an_enqueue(site, client):
 
     def function(task):
         client.enqueue("next", "", name="running", guard=task)
-        client.put(task.key, "again")
+        client.enqueue("q", "again", name=task.name)
         client.enqueue("next", "", name="put again", guard=task)
 
     work_once(client, function)
@@ -173,7 +174,7 @@ def test_a_function_that_runs_too_long_has_failed(site, client, stops):
         if task.name == "a":
             task.wait() if stops else may_return.wait(LIMIT)
 
-    client.create_queue("q", attempts=1)
+    client.create_queue("q", attempts=1, open=True)
     client.txn(put={"q/a": "", "q/b": ""})
     working = background(client.work, "q", function, run_max=0.5)
     first = seen.get(timeout=LIMIT)
@@ -199,7 +200,7 @@ def test_the_frames_of_a_failed_function_are_released_without_a_collection(clien
 
     references = []
     monkeypatch.setattr(logging.getLogger("conclave"), "disabled", True)  # pytest would keep the record, and with it the frames.
-    client.put("q/t", "")
+    client.enqueue("q", "", name="t")
     gc.disable()
     try:
         work_once(client, function)

@@ -77,7 +77,7 @@ def wait_for_renewal(held):
 # ---- The log ----
 
 def test_the_blocked_log_line_of_one_client_costs_no_other_its_lock(site, client):
-    client.put("q/t", "")
+    client.enqueue("q", "", name="t")
     with conclave.connect(ttl=TTL) as holder, holder.lock("a") as held, blocked_log() as is_stuck:
         client.work("q", lambda _: client.drain() or 1 / 0)
         assert is_stuck.wait(LIMIT) and held.wait(TTL)
@@ -148,6 +148,7 @@ def test_no_method_of_a_failure_runs_on_the_librarys_thread(site, client):
         raise Watched
 
     threads, finalizers = set(), []
+    client.create_queue("q", open=True)
     client.put("q/t", "")
     with contextlib.ExitStack() as stack:
         gc.disable()
@@ -182,7 +183,7 @@ def test_an_error_does_not_swallow_the_news_of_a_loss(site, client, monkeypatch,
 @pytest.mark.parametrize(("owner", "name"), [(Assignments, "apply"), (_workers.QueueWorker, "_report_of")])
 def test_an_error_leaves_no_task_stuck_with_its_worker(site, monkeypatch, caplog, owner, name):
     with conclave.connect(ttl=TTL) as client:
-        client.put("q/t", "")
+        client.enqueue("q", "", name="t")
         has_failed = fail_once(monkeypatch, owner, name)
         working = background(client.work, "q", lambda _: None)
         eventually(lambda: has_failed.is_set() and not site.tasks("q"))
@@ -253,7 +254,7 @@ async def test_a_function_that_swallows_its_cancellation_has_not_finished(site, 
     async with aio.connect() as client:
         await asyncio.create_task(once())
         assert bool(await client.get("job.once/last")) == has_finished
-        await client.put("q/t", "")
+        await client.enqueue("q", "", name="t")
         await client.work("q", lambda _: client.drain() or body())
     assert [(task["attempts"], "uncancel()" in task["error"]) for task in site.tasks("q")] == ([] if has_finished else [(1, True)])
 
@@ -265,6 +266,7 @@ def test_the_end_of_the_event_loop_gives_a_task_back_whose_function_swallows_it(
             await for_ever()
 
     async def main():
+        await client.create_queue("q", open=True)
         await client.put("q/t", "")
         working = asyncio.create_task(client.work("q", function))
         await started.wait()
@@ -284,7 +286,7 @@ def test_a_worker_whose_event_loop_is_closed_keeps_no_task(site, client):
         working = loop.create_task(worker.work("q", print))
         while not client.describe_queue("q").workers: loop.run_until_complete(asyncio.sleep(0.01))
         loop.close()
-        client.put("q/t", "")
+        client.enqueue("q", "", name="t")
         while client.describe_queue("q").workers: time.sleep(0.01)"""
     assert run_python(program, {}) == ""
     assert site.tasks("q") == [{"task": "t"}]
@@ -301,7 +303,7 @@ def test_a_closed_event_loop_gives_back_all_that_it_holds_or_waits_for(site, cli
             await asyncio.Event().wait()
         async def inside(block):
             async with block as held: await hold(held)
-        client.create_pool("p"), client.put("p/i", ""), client.put("q/t", "")
+        client.create_pool("p"), client.put("p/i", ""), client.enqueue("q", "", name="t")
         with client.lock("taken"):
             calls = [inside(abandoned.lock("taken")), inside(abandoned.lock("a")), inside(abandoned.join("g", "m")),
                      abandoned.elect("e", hold), abandoned.once_per("o", 3600, hold), abandoned.serve("p", hold), abandoned.work("q", hold),
@@ -334,6 +336,8 @@ def test_work_that_gets_no_thread_is_given_back_after_a_pause(site, client, monk
     monkeypatch.setattr(threading.Thread, "start", start)
     if kind == "serve":
         site.create_pool("q")
+    else:
+        client.create_queue("q", open=True)
     client.put("q/t", "")
     getattr(client, kind)("q", lambda work: client.drain() or calls.append(getattr(work, "attempt", 1)))
     assert calls == [1] and refused_at[1] - refused_at[0] >= _engine.RESTART_DELAY
@@ -348,7 +352,7 @@ async def test_a_task_that_has_not_begun_within_run_max_is_given_back_and_never_
         working = asyncio.create_task(client.work("q", lambda task: calls.append(task.attempt), run_max=0.5))
         await asyncio.sleep(0)
         with conclave.connect() as other:
-            other.put("q/t", "")
+            other.enqueue("q", "", name="t")
         eventually(lambda: "NOT_BEGUN" in caplog.text)  # This blocks the event loop.
         client.drain()
         await working
@@ -370,7 +374,7 @@ def test_a_child_that_a_function_has_forked_exits_and_leaves_the_work_to_its_par
                     {ending}
                 print(os.waitstatus_to_exitcode(os.wait()[1]), task.attempt)
             client.drain()
-        client.put("q/t", "")
+        client.enqueue("q", "", name="t")
         client.work("q", function)"""
     assert run_python(program, {"PYTHONWARNINGS": "ignore::DeprecationWarning"}) == f"{status} 1\n"
     assert site.tasks("q") == [] and site.sessions() == []
@@ -401,7 +405,7 @@ def test_a_child_of_an_async_function_does_not_wait_for_its_parents_worker(site)
                     sys.exit(7)
                 print(os.waitstatus_to_exitcode(os.wait()[1]))
             client.drain()
-        loop.run_until_complete(client.put("q/t", ""))
+        loop.run_until_complete(client.enqueue("q", "", name="t"))
         working = loop.create_task(client.work("q", function))
         try:
             loop.run_until_complete(working)

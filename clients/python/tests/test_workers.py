@@ -126,7 +126,7 @@ def test_a_task_that_raises_has_failed(site, client, caplog, error, recorded):
         client.drain()
         raise error
 
-    client.put("q/t", "")
+    client.enqueue("q", "", name="t")
     client.work(["urgent", "q"], function)
     (task,) = site.tasks("q")
     assert task["attempts"] == 1 and recorded in task["error"] and eventually(lambda: "'q/t' has failed" in caplog.text)
@@ -134,14 +134,14 @@ def test_a_task_that_raises_has_failed(site, client, caplog, error, recorded):
 
 @pytest.mark.parametrize("notice", [lambda client, task: task.wait(), lambda client, task: client.enqueue("next", "")])
 def test_a_task_that_was_told_to_stop_is_neither_done_nor_failed(site, client, notice):
-    client.put("q/t", "")
+    client.enqueue("q", "", name="t")
     client.work("q", lambda task: (client.close(), notice(client, task)))
     assert site.tasks("q") == [{"task": "t"}]
 
 
 @pytest.mark.parametrize("unfinished", [lambda: (yield), concurrent.futures.Future, lambda: asyncio.sleep(0)])
 def test_a_function_that_returns_its_work_undone_has_failed(site, client, unfinished):
-    client.put("q/t", "")
+    client.enqueue("q", "", name="t")
     client.work("q", lambda _: client.drain() or unfinished())
     assert site.tasks("q")[0]["error"].startswith("TypeError")
 
@@ -153,6 +153,7 @@ def test_a_task_completes_in_its_own_transaction_unless_it_was_put_again(site, c
         client.txn(put={f"results/{task.value.decode()}": ""}, delete=task.key, guard=task)
         client.drain()
 
+    client.create_queue("q", open=True)
     client.put("q/t", "old")
     client.work("q", function)
     assert client.get("results/new") and not client.get("results/old") and site.tasks("q") == []
@@ -160,6 +161,8 @@ def test_a_task_completes_in_its_own_transaction_unless_it_was_put_again(site, c
 
 def test_one_client_works_on_two_queues_through_the_end_of_its_sessions(site, client):
     seen = queue.Queue()
+    for name in "ab":
+        client.create_queue(name, open=True)
     workers = [background(client.work, name, lambda task: seen.put(task.queue)) for name in "ab"]
     eventually(lambda: all(site.ask("queue/describe", name=name).get("workers") for name in "ab"))
     site.kill_sessions()
@@ -320,7 +323,7 @@ def test_an_owner_is_told_of_new_values(site, client, proxy):
 
 
 def test_a_signal_that_another_thread_receives_still_drains(client):
-    client.put("q/t", "")
+    client.enqueue("q", "", name="t")
     program = """if True:
         import conclave, signal, threading
         client = conclave.connect()

@@ -51,7 +51,7 @@ class Team : public testing::NamespacesFixture {
     call_expecting_ok("ann", request.method, request.text);
   }
   int64_t take(const std::string& task, const std::string& settings = "", size_t bytes = 1) {
-    call_expecting_ok("ann", "/conclave.v1.Queues/Create", "name: 'a/q' settings { " + settings + " }");
+    call_expecting_ok("ann", kQueuesCreate, "name: 'a/q' settings { open: true " + settings + " }");
     call_expecting_ok("ann", kPut, put_of("a/q/" + task, bytes));
     run("Queues/Take", "take { queues: 'a/q' count: 1000 }");
     return created("/.conclave/owned/a/q/" + task);
@@ -145,6 +145,7 @@ class Team : public testing::NamespacesFixture {
     return count;
   }
   void take_many(int count) {
+    call_expecting_ok("ann", kQueuesCreate, "name: 'a/q' settings { open: true }");
     for (int i = 0; i < count; ++i) put(fmt::format("a/q/{}", i));
     run("Queues/Consume", "consume { queues: 'a/q' capacity: 1000 }");
     cluster_.advance(1s);
@@ -316,6 +317,7 @@ class AdmissionTable : public Team, public ::testing::WithParamInterface<std::tu
 
 TEST_P(AdmissionTable, ItPassesAndALargeResultBesideItIsRefused) {
   const Pressure& pressure = pressures().at(std::get<1>(GetParam()));
+  call_expecting_ok("ann", kQueuesCreate, "name: 'a/other' settings { open: true }");
   call_expecting_ok("ann", kPut, put_of("a/other/t"));
   run("Queues/Take", "take { queues: 'a/other' }", kOtherSession);
   const std::string owner = "/.conclave/owned/a/other/t";

@@ -125,6 +125,7 @@ TEST_F(AccessTest, AWatchOutlivesAnotherUsersLoginButNotItsPermission) {
 
 TEST_F(AccessTest, ARevokedLoginEndsItsStreamsAndGetsNoTask) {
   enable();
+  call_expecting_ok("root", kQueuesCreate, "name: 'a/q' settings { open: true }");
   open_session("ann", 5);
   const auto take = call("ann", kQueuesTake, operation(5, "take { queues: 'a/q' }"));
   const auto streams =
@@ -362,6 +363,7 @@ TEST_F(AccessTest, TheSessionOfADeletedUserIsNotRenewed) {
 
 TEST_F(AccessTest, AConsumerWithoutTheRightGetsNoTaskUntilItIsBack) {
   enable();
+  call_expecting_ok("root", kQueuesCreate, "name: 'a' settings { open: true }");
   open_session("ann", 5);
   call_expecting_ok("ann", kQueuesConsume, operation(5, "consume { queues: 'a' capacity: 5 worker: 'w' }"));
   call_expecting_ok("root", kPut, "key: 'a/1' value: 'confidential'");

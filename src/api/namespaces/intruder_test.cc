@@ -105,6 +105,9 @@ class Intruder : public testing::NamespacesFixture {
       call_expecting_ok("bob", kPut, fmt::format("key: '{}' value: 'THEIRS' lease: {}", key, lease));
     };
     for (const std::string& stem : stems_) {
+      // An open queue is the harder case, because the rule about names does not protect it.
+      for (const std::string& queue : {stem, stem + "/q", stem + "/THEIRSq"})
+        call_expecting_ok("bob", kQueuesCreate, fmt::format("name: '{}' settings {{ open: true }}", queue));
       for (const std::string& base : {stem + '/', stem + "/THEIRS"}) {
         operate("Locks/Acquire", fmt::format("acquire {{ names: '{}l' note: 'THEIRS' }}", base));
         operate("Elections/Campaign", fmt::format("campaign {{ name: '{}e' value: 'THEIRS' }}", base));

@@ -154,7 +154,6 @@ TEST_F(NamespaceLimitsTest, OnlyClaimsThatWouldWaitCountAsWaiters) {
 
 TEST_F(NamespaceLimitsTest, PoolsAndQueuesAreLimitedForEachNamespace) {
   limit_ann("pools: 1 queues: 1");
-  constexpr std::string_view kQueuesCreate = "/conclave.v1.Queues/Create";
   for (const auto& [method, refusal] :
        {std::pair(kPoolsCreate, "TOO_MANY_POOLS"), {kQueuesCreate, "TOO_MANY_QUEUES"}}) {
     const std::string kind = method == kPoolsCreate ? "pool" : "queue";

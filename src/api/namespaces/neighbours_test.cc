@@ -425,7 +425,7 @@ TEST_F(FloodedHistory, AHugeDeletionHidesOnlyItsOwnTasks) {
       txn.add_success()->mutable_request_put()->set_key("a/q/" + std::to_string(128 * i + j));
     ASSERT_TRUE(cluster_.call(std::string(kTxn), txn, server_id_, {{"token", tokens_["ann"]}})->ok());
   }
-  call_expecting_ok("ann", "/conclave.v1.Queues/Create", "name: 'a/q'");
+  call_expecting_ok("ann", kQueuesCreate, "name: 'a/q' settings { open: true }");
   claim("ann", 1);
   call_expecting_ok("ann", kDeleteRange, "key: 'a/' range_end: 'a0'");
   EXPECT_EQ(history("prefix: 'a/' kind: 'task'"), "0 flood");

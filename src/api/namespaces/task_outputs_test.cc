@@ -118,7 +118,7 @@ TEST_F(TaskOutputsTest, ALargeResultCompletesItsTask) {
 }
 
 TEST_F(TaskOutputsTest, AnOutcomeIsNeverThatOfAnEarlierTask) {
-  keep_results();
+  keep_results("open: true");
   enqueue("t");
   finish("first");
   // The leader cannot erase the result between these two writes. A plain deletion would overtake the put.
@@ -167,6 +167,7 @@ TEST_F(TaskOutputsTest, HeadersAndTheLastStackTraceFollowATask) {
 }
 
 TEST_F(TaskOutputsTest, APutOrADeletionEndsWhatATaskCarried) {
+  call_expecting_ok("ann", kQueuesCreate, "name: 'a/q' settings { open: true }");
   for (const bool deletes : {false, true}) {
     enqueue("t", kHeader);
     fail_next("stack_trace: 'here'");
@@ -255,7 +256,7 @@ TEST_F(TaskOutputsTest, TheyPayTheWriteRateAndLeaveNoDebt) {
 }
 
 TEST_F(TaskOutputsTest, AMoveCarriesThem) {
-  keep_results();
+  keep_results("open: true");
   enqueue("done");
   finish("42");
   enqueue("failed", kHeader);

@@ -44,6 +44,7 @@ TEST_F(TeamSessionsTest, OnlyTheRightToTheWholeNamespaceCounts) {
   grant("ann", "a.workers");
   call_expecting_ok("ann", kPoolsCreate, "name: 'a'");
   call_expecting_ok("ann", kPoolsServe, operation(5, "serve { pool: 'a' worker: 'w' }"));
+  call_expecting_ok("ann", kQueuesCreate, "name: 'a/q' settings { open: true }");
   call_expecting_ok("ann", kQueuesConsume, operation(5, "consume { queues: 'a/q' capacity: 1 }"));
   call_expecting_ok("ann", kPut, "key: 'a/q/task'");
   ASSERT_TRUE(exists("/.conclave/owned/a/q/task"));

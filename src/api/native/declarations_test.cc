@@ -139,11 +139,11 @@ TEST_F(DeclarationsTest, ItTravelsWithTheFactsOfItsQueue) {
   call_expecting_ok("", "/conclave.v1.Moves/Import",
                     fmt::format("fence {{ key: 'fence' mod_revision: {} }} facts {{ {} }}",
                                 cluster_.keyspace(server_id_).revision(), page.facts(0).ShortDebugString()));
-  EXPECT_EQ(declare("attempts: 3"), "{attempts:3}");
+  EXPECT_EQ(declare("attempts: 3"), "{attempts:3,open:false}");
 }
 
 TEST_F(DeclarationsTest, APostponedTaskThatIsImportedIsNotRetrying) {
-  declare("");
+  declare("open: true");
   call_expecting_ok("", kPut, "key: 'a/x/task'");
   call_expecting_ok("", kPut, "key: 'fence'");
   call_expecting_ok(

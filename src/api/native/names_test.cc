@@ -247,8 +247,8 @@ TEST_F(NamesTest, ALeadersValueCanBeEditedOnlyOnItsLease) {
 
 TEST_F(NamesTest, OtherKeysChangeTheirLeasesAsInEtcd) {
   cluster.grant(60, 7);
-  for (const int lease : {7, 0, 7, 2, 0})
-    EXPECT_EQ(put(fmt::format("key: 'nodes/7' value: 'up' lease: {}", lease)), "OK");
+  for (const int lease : {7, 0, 7, 2}) EXPECT_EQ(put(fmt::format("key: 'nodes/7' value: 'up' lease: {}", lease)), "OK");
+  EXPECT_TRUE(put("key: 'nodes/7' value: 'up'").contains("is a member")) << "2 is the lease of a session";
 }
 
 class NamesAtLevel9Test : public NamesTest {
@@ -373,6 +373,7 @@ TEST_F(NamesTest, ABrokenSessionEndsAsSoonAsItHoldsNothing) {
 }
 
 TEST_F(NamesTest, ABrokenSessionGetsNothingNewAndKeepsItsTaskUntilItIsDone) {
+  ASSERT_TRUE(call<v1::CreateQueue>("Queues/Create", "name: 'q' settings { open: true }")->ok());
   send(2, "acquire { names: 'a' }");
   send(1, "acquire { names: 'a' }");
   send(1, "consume { queues: 'q' capacity: 2 }");

@@ -382,6 +382,10 @@ TEST_F(OperatorsTest, SessionsAreListedWithDetails) {
 TEST_F(OperatorsTest, MetricsCanBeReadWhileALargeEntryIsApplied) {
   UnaryClient worker(cluster_, 1);
   ASSERT_EQ(worker.open(kLongTtlMs), "OK");
+  v1::CreateQueue create;
+  create.set_name("emails");
+  create.mutable_settings()->set_open(true);
+  ASSERT_TRUE(cluster_.call("/conclave.v1.Queues/Create", create)->ok());
   v1::ConsumeRequest consume;
   consume.mutable_consume()->add_queues("emails");
   consume.mutable_consume()->set_capacity(1);

@@ -18,6 +18,14 @@ class QueuesTest : public ::testing::Test {
     cluster_.elect();
     cluster_.advance(1s);  // lets the cluster reach its feature level
     EXPECT_EQ(calls_.open(), "OK");
+    open_queue("emails");
+  }
+  // These tests enqueue by plain puts.
+  void open_queue(const std::string& name) {
+    v1::CreateQueue request;
+    request.set_name(name);
+    request.mutable_settings()->set_open(true);
+    EXPECT_EQ(cluster_.call("/conclave.v1.Queues/Create", request)->outcome(), "OK");
   }
   std::unique_ptr<FakeCall> take(UnaryClient& calls, uint32_t count = 1, uint64_t up_to_ms = 0) {
     v1::TakeRequest request;
@@ -133,6 +141,7 @@ TEST_F(QueuesTest, CancelEndsAWaitingTake) {
 }
 
 TEST_F(QueuesTest, TakeWorksOnTheStreamAndReturnsOnlyTasksOfItsQueues) {
+  open_queue("emails/eu");
   testing::SessionStream stream(cluster_);
   ASSERT_TRUE(stream.ask(testing::SessionStream::open_request(9)).has_opened());
   const auto take_from = [&](uint64_t sequence, const std::string& queue) {
@@ -214,13 +223,13 @@ TEST_F(QueuesTest, AQueueIsForgottenOnceNobodyUsesIt) {
   v1::DeleteQueue request;
   request.set_name("emails");
   const auto outcome = [&] { return cluster_.call("/conclave.v1.Queues/Delete", request)->outcome(); };
-  EXPECT_NE(outcome().find("NO_QUEUE"), std::string::npos);
   cluster_.put("emails/a", "");
   const auto taken = take(calls_)->answer<v1::TasksTaken>();
   EXPECT_NE(outcome().find("IN_USE"), std::string::npos);
   EXPECT_EQ(done(taken.tasks(0)), "OK");
   cluster_.settle();
   EXPECT_EQ(outcome(), "OK");
+  EXPECT_NE(outcome().find("NO_QUEUE"), std::string::npos);
 }
 
 // The job runs for four hours of simulated time.
@@ -293,9 +302,11 @@ TEST_F(QueuesTest, HowQueuesStandIsMeasured) {
 }
 
 TEST_F(QueuesTest, AQueueIsCreatedAndItsSettingsAreChanged) {
+  (void)call_method<v1::QueueDeleted>("Delete", v1::DeleteQueue());
   v1::CreateQueue create;
   create.set_name("emails");
   create.mutable_settings()->set_attempts(3);
+  create.mutable_settings()->set_open(true);
   EXPECT_FALSE(call_method<v1::QueueCreated>("Create", create).existed());
   v1::UpdateQueue update;
   update.set_name("emails");

@@ -55,9 +55,11 @@ class SchedulesTest : public testing::NamespacesFixture {
   // Returns the names of the queue's tasks, and finishes them.
   Tasks take() {
     Tasks tasks;
-    const auto deleted = call("root", kDeleteRange, "key: 'a/q/' range_end: 'a/q0' prev_kv: true")
-                             ->answer<etcdserverpb::DeleteRangeResponse>();
-    for (const auto& task : deleted.prev_kvs()) tasks.push_back(task.key().substr(4));
+    const auto found = call("root", kRange, "key: 'a/q/' range_end: 'a/q0'")->answer<etcdserverpb::RangeResponse>();
+    for (const auto& task : found.kvs()) {
+      call_expecting_ok("root", kDeleteRange, "key: '" + task.key() + "'");
+      tasks.push_back(task.key().substr(4));
+    }
     return tasks;
   }
   static Tasks at(int hour) { return {fmt::format("a.s:2027-03-27T{:02}:00:00Z", hour)}; }
@@ -190,16 +192,27 @@ TEST_F(SchedulesTest, ADueRunThatCannotFireBeforeAChangeIsCounted) {
 }
 
 TEST_F(SchedulesTest, AnUnfinishedRunCountsWhateverBecomesOfItsScheduleOrQueue) {
+  // Only an open queue can be deleted with its tasks.
+  call_expecting_ok("", kQueuesCreate, "name: 'a/q' settings { open: true }");
   create_hourly();
   set_clocks(1h);
   call_expecting_ok("", path("Delete"), "name: 'a/s'");
   create_hourly();
   call_expecting_ok("", "/conclave.v1.Queues/Delete", "name: 'a/q'");
+  call_expecting_ok("", kQueuesCreate, "name: 'a/q' settings { open: true }");
   set_clocks(2h);
   EXPECT_EQ(skipped(), "1 OVERLAP");
-  EXPECT_EQ(reason("", "/conclave.v1.Queues/Describe", "name: 'a/q'"), "OK");
   update("settings { queue: 'a/other' }");
   EXPECT_EQ(advice(), "schedule_skipped: `conclave queues a/q` shows the task of the run before.");
+}
+
+TEST_F(SchedulesTest, ADeletedQueueIsNotDeclaredAgainOverPlainKeys) {
+  create_hourly();
+  call_expecting_ok("", "/conclave.v1.Queues/Delete", "name: 'a/q'");
+  call_expecting_ok("", kPut, "key: 'a/q/record'");
+  set_clocks(1h);
+  EXPECT_EQ(skipped(), "1 NO_QUEUE");
+  EXPECT_EQ(reason("", path("Run"), "name: 'a/s'"), "NAME_TAKEN");
 }
 
 TEST_F(SchedulesTest, DeclaringTheSameAgainWritesNothing) {

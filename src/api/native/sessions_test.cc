@@ -233,7 +233,7 @@ TEST_F(SessionsTest, ACallThatItsClientEndsIsWithdrawn) {
   EXPECT_EQ(owner.release("a", token)->outcome(), "OK");
 }
 
-TEST_F(SessionsTest, AClaimThatIsDeletedWhileItWaits) {
+TEST_F(SessionsTest, AClaimThatIsBrokenWhileItsCallWaitsForAnother) {
   UnaryClient owner(cluster_, 1);
   UnaryClient other(cluster_, 2);
   ASSERT_EQ(owner.open(), "OK");
@@ -241,10 +241,10 @@ TEST_F(SessionsTest, AClaimThatIsDeletedWhileItWaits) {
   owner.hold("a");
   const auto waiting = other.acquire({"a", "b"});
   EXPECT_EQ(waiting->outcome(), "open");
-  cluster_.remove("a/2");
+  break_now("b", cluster_.get("b/2").kvs(0).create_revision());
   EXPECT_EQ(code_and_reason(*waiting), "5 CLAIM_LOST");
   cluster_.settle();
-  EXPECT_FALSE(exists("b/2")) << "nothing is left of the others";
+  EXPECT_FALSE(exists("a/2")) << "nothing is left of the others";
 }
 
 TEST_F(SessionsTest, Elections) {
@@ -338,9 +338,9 @@ TEST_F(SessionsTest, EventsOfASession) {
   EXPECT_EQ(cluster_.call("/conclave.v1.Locks/RequestRelease", ask)->answer<v1::ReleaseWasRequested>().token(), token);
   ASSERT_EQ(events->sent.size(), 2U);
   EXPECT_EQ(events->answer<v1::SessionResponse>(1).release_requested().note(), "please");
-  cluster_.remove("a/1");
+  break_now("a", token);
   ASSERT_EQ(events->sent.size(), 3U);
-  EXPECT_EQ(events->answer<v1::SessionResponse>(2).lost().reason(), v1::Lost::DELETED);
+  EXPECT_EQ(events->answer<v1::SessionResponse>(2).lost().reason(), v1::Lost::FORCED);
   EXPECT_EQ(owner.acquire({"b"})->outcome(), "OK") << "single calls of the same incarnation go on beside it";
   cluster_.advance(20s);
   ASSERT_TRUE(events->ok());

@@ -56,6 +56,7 @@ class AccessFixture : public ::testing::Test {
   static constexpr std::string_view kPoolsServe = "/conclave.v1.Pools/Serve";
   static constexpr std::string_view kPoolsCreate = "/conclave.v1.Pools/Create";
   static constexpr std::string_view kQueuesConsume = "/conclave.v1.Queues/Consume";
+  static constexpr std::string_view kQueuesCreate = "/conclave.v1.Queues/Create";
   static constexpr std::string_view kQueuesEnqueue = "/conclave.v1.Queues/Enqueue";
   static constexpr std::string_view kQueuesTake = "/conclave.v1.Queues/Take";
 

@@ -38,6 +38,13 @@ class SessionsTest : public ::testing::Test {
  protected:
   SessionsTest() { cluster_.elect(); }
   bool exists(const std::string& key) { return cluster_.get(key).count() == 1; }
+  void break_now(const std::string& name, int64_t token) {
+    v1::ForceReleaseLock request;
+    request.set_name(name);
+    request.set_token(token);
+    request.set_now(true);
+    EXPECT_EQ(cluster_.call("/conclave.v1.Locks/ForceRelease", request)->outcome(), "OK");
+  }
   std::string metrics() { return metrics_of(cluster_.service()); }
   bool expect_metric(const std::string& line) {
     const std::string text = metrics();

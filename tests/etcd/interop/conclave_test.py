@@ -208,7 +208,7 @@ class Locks(conclave_cli.Cli):
         self.lost(lambda claim: self.etcdctl("lease", "revoke", claim["lease"]))
 
     def test_lost_with_the_claim(self):
-        self.lost(lambda claim: self.cli("kv", "del", claim["key"]))
+        self.lost(lambda _: self.cli("locks", "break", self.prefix, "--now", "--yes"))
 
     def test_lost_while_holding(self):
         holder = self.start("lock", self.prefix, stdin=subprocess.PIPE)

@@ -39,6 +39,7 @@ class Queues(conclave_cli.Cli):
         return call(self.cluster.servers[0], "/v3/kv/txn", **body)
 
     def test_a_line_of_shell_does_what_is_put(self):
+        self.out("queue", "create", self.queue, "--open")
         worker = self.work("sh", "-c", 'echo "$CONCLAVE_TASK=$CONCLAVE_VALUE"')
         self.assertEqual(self.out("queue", "put", self.queue, "hello", "--task", "a"), "a\n")
         self.assertEqual(worker.stdout.readline(), "a=hello\n")
@@ -96,6 +97,7 @@ class Queues(conclave_cli.Cli):
         self.assertIn("NO_QUEUE", self.cli("queue", "status", self.queue, code=FALSE).stderr)
 
     def test_a_transaction_puts_a_task_and_another_ends_it_with_its_result(self):
+        self.out("queue", "create", self.queue, "--open")
         subprocess.run(["etcdctl", "--endpoints", self.cluster.endpoints, "txn"], capture_output=True, text=True, check=True,
                        input=f'\nput {self.queue}/8f3a "to ann"\nput {self.queue}-orders/1 "an order"\n\n\n', timeout=LIMIT)
         worker = self.work("sh", "-c", 'echo "$CONCLAVE_TOKEN"; exec sleep 1000')
@@ -127,7 +129,7 @@ class Queues(conclave_cli.Cli):
         self.assertIn("--all", self.cli("queue", "retry", self.queue, code=USAGE).stderr)
         self.cli("queue", "put", self.queue, "x", "--task", "a/b", code=USAGE)
         self.out("pool", "create", self.queue)
-        self.assertIn("a pool has that name", self.cli("queue", "work", self.queue, "--", "true", code=FALSE).stderr)
+        self.assertIn("items of the pool", self.cli("queue", "work", self.queue, "--", "true", code=FALSE).stderr)
 
 
 if __name__ == "__main__":

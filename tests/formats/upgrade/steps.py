@@ -12,7 +12,8 @@ class Problem(Exception):
 
 
 def expect(binary: str, server: Server, *arguments: object, code: int = 0, says: str = "") -> None:
-    command = [binary, *map(str, arguments), "--endpoints", server.endpoint]
+    own = arguments.index("--") if "--" in arguments else len(arguments)
+    command = [binary, *map(str, arguments[:own]), "--endpoints", server.endpoint, *map(str, arguments[own:])]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     if done.returncode != code or says not in done.stdout + done.stderr:
         raise Problem(f"{binary} {arguments} ended with {done.returncode}: {done.stdout}{done.stderr}")

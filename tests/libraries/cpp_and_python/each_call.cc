@@ -54,7 +54,7 @@ Calls calls_of(Client& client, std::chrono::milliseconds timeout) {
       {"consume", [&] { return outcome_of(client.consume({"cpp/idle"})); }},
       {"create_queue", [&] { return outcome_of(client.create_queue("cpp/queue", {.attempts = 3})); }},
       {"describe_queue", [&] { return outcome_of(client.describe_queue("queue")); }},
-      {"purge_queue", [&] { return outcome_of(client.purge_queue("cpp/none")); }},
+      {"purge_queue", [&] { return outcome_of(client.purge_queue("paused")); }},
   };
 }
 

@@ -53,6 +53,10 @@ class QueueOnAServerTest : public testing::Test {
 
 TEST_F(QueueOnAServerTest, TasksAreTakenByManyThreadsAndEachIsDoneOnce) {
   constexpr int kTasks = 200;
+  ASSERT_TRUE(client.create_queue(queue));
+  EXPECT_EQ(client.kv().put(queue + "/record", "x").error().reason, reason::kNameTaken);
+  EXPECT_EQ(client.update_queue(queue, {.open = true}).value().open, true);
+  EXPECT_TRUE(client.describe_queue(queue).value().is_open);
   for (int i = 0; i < kTasks; ++i) {
     const auto put = client.kv().put(fmt::format("{}/{}", queue, i), "x");
     ASSERT_TRUE(put) << put.error().reason << ": " << put.error().message;
@@ -118,6 +122,8 @@ TEST_F(QueueOnAServerTest, StoppingReturnsUntakenTasks) {
   ASSERT_TRUE(tasks);
   ASSERT_EQ(tasks->size(), 2U);
   EXPECT_EQ(tasks->front().attempts, 0U) << "nobody tried it";
+  EXPECT_EQ(client.delete_queue(queue).error().reason, reason::kInUse);
+  ASSERT_TRUE(client.purge_queue(queue));
   ASSERT_TRUE(client.delete_queue(queue));
 }
 

@@ -54,8 +54,10 @@ def pool(cell, name=None):
 
 def queue(cell, name=None):
     name = name or cell.name
+    # These run in reverse order. Only an open queue can be deleted with its tasks.
     cell.afterwards("KV/DeleteRange", key=f"{name}/t".encode())
     cell.afterwards("v1.Queues/Delete", name=name)
+    cell.afterwards("v1.Queues/Update", name=name, settings={"open": True})
     return name
 
 
@@ -78,6 +80,7 @@ def served_queue(cell):
 
 def take(cell):
     name = queue(cell)
+    cell.root.call("v1.Queues/Create", name=name, settings={"open": True})
     cell.root.call("KV/Put", key=f"{name}/t".encode())
     return {"queues": [name], "count": 1, "worker": "w", "up_to_ms": 60_000}
 

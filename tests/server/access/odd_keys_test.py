@@ -91,7 +91,7 @@ class OddKeys(unittest.TestCase):
         self.call("Auth/UserGrantRole", user="team", role="team")
         self.call("Auth/RoleGrantPermission", name="team", perm={"key": b"team/\0\xf6", "range_end": b"team/\xff"})
         self.call("v1.Pools/Create", name="pool")
-        self.call("v1.Queues/Create", name="queue")
+        self.call("v1.Queues/Create", name="queue", settings={"open": True})
         self.call("v1.Schedules/Create", name="schedule", settings={"expression": "@yearly", "queue": "queue", "value": b"\xff"})
         for name in "lock", "blocked", "shared", *NAMES[-2:]:
             acquire = {"names": [name], "at_once": 3 if name == "shared" else 0}

@@ -101,7 +101,7 @@ interface AttemptCounts { done?: number; failed?: number }
 interface PassPart { tasks?: string; skipped?: string; cursor?: string; forgotten_names?: string; counted_cursor?: string }
 interface Queue extends Named {
   waiting?: string; running?: string; later?: string; dead?: string; workers?: string; oldest_ms?: string; set_aside?: WorkerTrouble[];
-  wait_message?: string; retrying?: string; failing_for_ms?: string; history?: AttemptCounts[];
+  wait_message?: string; retrying?: string; failing_for_ms?: string; history?: AttemptCounts[]; is_open?: boolean;
   errors?: { error: string; tasks?: number; dead?: number }[];
   settings?: {
     attempts?: number; backoff_ms?: string; backoff_max_ms?: string; running_max?: number; starts_per_second?: number;

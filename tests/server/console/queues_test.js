@@ -166,6 +166,7 @@ pageTest('tasks are listed by state, with the start of their values and a readab
 });
 
 pageTest('a filter that finds nothing among many tasks offers the next part', async (page) => {
+  await cluster.call('/v1/queue/create', { name: 'large', settings: { open: true } });
   await worker.enqueue('large', 'z');
   await worker.endNextTask('large', 'failed', { error: OUTAGE, retry_after_ms: HOUR_MS });
   await cluster.putMany(numbered('large/', 10_100));
@@ -211,6 +212,7 @@ pageTest('a task shows its value, headers, attempts, stack trace and result, and
 pageTest('long names and errors widen no page', async (page) => {
   const long = 'x'.repeat(200);
   await kill(long, long, long);
+  await cluster.call('/v1/queue/update', { name: long, settings: { open: true } });
   await cluster.putMany(numbered(`${long}/`, 20));
   await cluster.call('/v1/queue/update', { name: long, settings: { paused: true } });
   for (const view of ['#/overview', '#/queues', address({ name: long }), address({ name: long, open: long })]) {

@@ -145,6 +145,7 @@ userTest('the servers show their zones and priorities, and which is a replica', 
 });
 
 userTest('under a read rate, a team’s lists are cut sooner and read less often', 'ann', async (page) => {
+  await root.call('/v1/queue/update', { name: 'shop/mail', settings: { open: true } });
   await root.putMany(numbered('shop/mail/', 300));
   await root.call('/v1/namespace/update', { name: 'shop', limits: { read_bytes_per_second: 500 * 1024 } });
   await page.reload();

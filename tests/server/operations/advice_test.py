@@ -376,7 +376,7 @@ class Work(Advice):
 
     def test_advice_for_dead_tasks(self):
         self.start_alone()
-        self.conclave("queue", "create", "emails")
+        self.conclave("queue", "create", "emails", "--open")
         self.conclave("kv", "put", "emails.dead/old", "text")
         look, retry = self.advice_for("dead_tasks")
         self.assertIn("1 dead", self.type(look, code=FALSE))

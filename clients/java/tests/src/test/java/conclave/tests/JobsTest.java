@@ -106,6 +106,24 @@ class JobsTest {
   }
 
   @Test
+  void aTransactionEnqueuesOnlyIntoAQueueThatIsDeclaredOpen(ConclaveClient client) throws Exception {
+    QueueSettings open = QueueSettings.none().open(true);
+    client.queues().create("open-created", open);
+    // A queue that begins paused is created before it is declared, and must take this task then.
+    client.put("open-paused/early", "");
+    Job<Greeting, String> typed = job("open-typed", Greeting.class).settings(open);
+    service.declareQueue("open-paused", open.paused(true)).work("open-paused", task -> {}).work("closed", task -> {})
+        .job(typed, (greeting, task) -> greeting.name()).start();
+    eventually(service::isReady);
+    for (String queue : List.of("open-created", "open-paused", "open-typed")) {
+      assertTrue(client.queues().describe(queue).settings().open().orElseThrow(), queue);
+      client.txn().put(queue + "/t", "{\"name\":\"ann\"}").commit();
+    }
+    assertEquals("ann", client.handle(typed, "t").result(LONG));
+    assertFails(RejectedException.class, "NAME_TAKEN", () -> client.txn().put("closed/t", "").commit());
+  }
+
+  @Test
   void aJobWithoutArgumentsOrAResultTakesAnEmptyValue(ConclaveClient client) throws Exception {
     Job<Nothing, Void> ping = Job.of("ping", Nothing.class, CODEC).settings(QueueSettings.none().keepResult(LONG));
     service.voidJob(ping, (nothing, task) -> client.put("pinged", task.name(), task)).start();
@@ -265,6 +283,7 @@ class JobsTest {
     assertEquals("mail/t ann 2 7 {a=b}",
         task.key() + " " + task.value() + " " + task.attempt() + " " + task.token() + " " + task.headers());
     assertTrue(task.isHeld() && task.sleep(Duration.ofMillis(1)) && task.remaining().compareTo(LONG) > 0);
+    client.queues().create("made", QueueSettings.none().open(true));
     client.put("made/key", "", task);
     assertTrue(client.batch("made").add(NewTask.of("")).guard(task).commit().get(0).isNew());
     assertEquals(2, client.deletePrefix("made/", task));

@@ -130,7 +130,7 @@ class ServiceTest {
         client.put("deleting/" + i, "");
       }
       // The failure must arrive after the deletion, but before the leader has taken the task away. Some of these tasks hit that moment.
-      service.declareQueue("deleting", QueueSettings.none().backoff(Duration.ofHours(1))).work("deleting", task -> {
+      service.declareQueue("deleting", QueueSettings.none().open(true).backoff(Duration.ofHours(1))).work("deleting", task -> {
         new Thread(() -> client.delete(task.key())).start();
         LockSupport.parkNanos(task.token() % 10 * 100_000);
         throw new IllegalStateException("on purpose");
@@ -149,7 +149,7 @@ class ServiceTest {
     log.setFilter(line -> seen.add(line.getMessage()));
     try {
       client.put("bad/t", "");
-      service.declareQueue("bad", QueueSettings.none().attempts(2).backoff(Duration.ofMillis(1))).work("bad", task -> {
+      service.declareQueue("bad", QueueSettings.none().open(true).attempts(2).backoff(Duration.ofMillis(1))).work("bad", task -> {
         throw new IllegalStateException("on purpose");
       }).lead("short", term -> {}).start();
       for (String text : List.of("'bad/t' has failed in attempt 1", "'bad/t' is dead after attempt 2", "'short' keeps returning")) {
