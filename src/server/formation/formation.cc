@@ -250,7 +250,10 @@ void Formation::advance_empty(Instant now) {
   const bool may_adopt = !directory_.has_lost_data && (adopted_at_ == kNever || now - adopted_at_ > kClaimLifetime);
   if (may_adopt && is_claimed_by_running_cluster(now) &&
       (!options_.is_cluster_pinned || refused_claim_->cluster == directory_.cluster)) {
-    has_lost_data_ = true;
+    // A server that is added where another has been could not know its id, and has lost nothing.
+    const bool is_successor = was_added() && refused_claim_->cluster == directory_.cluster &&
+                              is_id_for_address(refused_claim_->addressed_as, options_.id_by_address);
+    has_lost_data_ = has_lost_data_ || !is_successor;
     founds_alone_at_ = kNever;
     return reopen(FormationHost::Event::kAdopted, refused_claim_->cluster, refused_claim_->addressed_as);
   }

@@ -62,6 +62,7 @@ class ReusedAddresses(Historian):
             self.start(server)
             self.wait_whole()
             ids |= {each["id"] for each in self.view()["servers"] if each["name"] == server.name}
+            self.assertNotIn("its directory is empty", server.log.read_text())
         self.assertEqual(len(ids), 6)
         self.wipe(self.servers[0])
         self.start(self.servers[0])
