@@ -40,6 +40,7 @@ bool records_removals;
 #define is_image(s) (has(real.gone, s) && has(view[s].members, s))
 #define has_own_cluster(s) (is_image(s) && 2 * count((view[s].members & real.gone)) > count(view[s].members))
 
+inline forget(t, s) { view[t].gone = view[t].gone & ~(1 << s) }
 inline catch_up(s) {
   view[s].members = real.members; view[s].records = real.records; view[s].version = real.version; view[s].gone = real.gone
 }
@@ -58,6 +59,8 @@ proctype pair(byte me, peer) {
 #endif
        real.version < CHANGES && !has(real.members, me) ->
        real.version++; real.members = real.members | (1 << me); real.gone = real.gone & ~(1 << me);
+       /* To know of an earlier removal of this id is not to know of the next. */
+       forget(0, me); forget(1, me); forget(2, me); forget(3, me);
        catch_up(me)
      }
   /* The images' own cluster removes a server, and records that. */
