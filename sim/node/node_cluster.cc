@@ -64,6 +64,9 @@ std::optional<NodeResponse> response_of(const net::GrpcStatus& status) {
   }
   if (status.reason == reason::kUnhealthy) return NodeResponse{.outcome = NodeOutcome::kRefused, .error = kUnhealthy};
   if (!status.reason.empty()) return NodeResponse{.reason = status.reason};
+  // etcd's clients see no reason, so this one leads the message.
+  if (status.message.starts_with(reason::kNameTaken))
+    return NodeResponse{.outcome = NodeOutcome::kRefused, .reason = std::string(reason::kNameTaken)};
   if (status.message == keyspace::error_text(kTimeout)) return NodeResponse{.error = kTimeout};
   for (const auto error : {kNoLeader, kTooManyRequests, kRequestTooLarge, kDiskFull, kLeaderChanged,
                            kLearnerUnsupported, kNoSpace, kAuthOldRevision}) {
