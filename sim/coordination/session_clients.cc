@@ -134,11 +134,8 @@ void SessionClients::delete_claim_or_session() {
       context_.cluster.revoke(node, LeaseId(owner.id()));
     } else if (const auto held = owner.draw_held_claim()) {
       ++context_.result.counts["claims deleted by hand"];
-      v1::ForceReleaseLock request;
-      request.set_name(held->name);
-      request.set_token(held->token);
-      request.set_now(true);
-      context_.cluster.call(node, "/conclave.v1.Locks/ForceRelease", request);
+      // From feature level 13 on, the delete is refused.
+      context_.cluster.erase(node, ClaimHistory::key_of(held->name, owner.id()));
     }
   }
   context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanManualDeletionInterval),
