@@ -101,6 +101,10 @@ class FormationProcess final : private server::FormationHost {
   std::optional<DurableWatermark> watermark_of(NodeId member) override { return raft_->watermark_of(member); }
   bool is_rolled_back(const DurableWatermark& own) override { return raft_->is_rolled_back(own); }
   void report_rollback(const DurableWatermark& own) override;
+  std::optional<LogIndex> no_member_since(NodeId id) override {
+    const bool is_certain = surroundings_.records_removals && !raft_->was_member_since_snapshot(id);
+    return is_certain ? std::optional(LogIndex(1)) : std::nullopt;
+  }
   void expect_peer(NodeId peer) override { announced_members_.set({.id = peer}); }
   void stop_superseded(ClusterId cluster) override;
   void stop_removed() override;

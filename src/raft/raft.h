@@ -64,6 +64,10 @@ class Raft {
   [[nodiscard]] Position configured_at() const { return log_.position_at(state_.configurations().back().index); }
   // Returns the configuration in effect after the entry at `index`, which must not precede the snapshot.
   [[nodiscard]] const Membership& membership_at(LogIndex index) const { return state_.membership_at(index); }
+  [[nodiscard]] bool was_member_since_snapshot(NodeId id) const {
+    return std::ranges::any_of(state_.configurations(),
+                               [id](const auto& each) { return each.membership.contains(id); });
+  }
   [[nodiscard]] const Log& log() const { return state_.log(); }
   [[nodiscard]] const Entry& entry(LogIndex index) const { return state_.log().entry(index); }
   [[nodiscard]] const Vote& vote() const { return state_.vote(); }

@@ -38,7 +38,7 @@ set_source_files_properties(build.cc PROPERTIES
 set_property(SOURCE build.cc APPEND PROPERTY COMPILE_DEFINITIONS CONCLAVE_QUICK=$<BOOL:${CONCLAVE_QUICK}>)
 
 conclave_test(formation_test
-  SOURCES formation/bootstrap_test.cc formation/first_revision_test.cc formation/generation_test.cc formation/presence_test.cc
+  SOURCES formation/admission_test.cc formation/bootstrap_test.cc formation/first_revision_test.cc formation/generation_test.cc formation/presence_test.cc
     formation/removal_test.cc formation/restore_agreement_test.cc formation/founding_test.cc
   DEPENDS conclave_formation)
 conclave_test(server_test

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "api/cluster/members.h"
+#include "node/membership/removals.h"
 #include "server/log/log.h"
 
 namespace conclave::server {
@@ -190,6 +191,12 @@ ReplicaFacts ClusterFormation::replica() {
           .membership = raft.membership(),
           .configured_at = raft.configured_at(),
           .is_proven = raft.status().identity_proven};
+}
+
+std::optional<LogIndex> ClusterFormation::no_member_since(NodeId id) {
+  const keyspace::Keyspace& state = replica_->keyspace();
+  if (replica_->raft().was_member_since_snapshot(id) || node::is_recorded_as_removed(state, id)) return std::nullopt;
+  return node::removals_recorded_since(state);
 }
 
 // Every moment more could grant a lock that is held in the real cluster, so no request is finished.

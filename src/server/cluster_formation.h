@@ -85,6 +85,7 @@ class ClusterFormation final : private FormationHost {
   std::optional<DurableWatermark> watermark_of(NodeId member) override { return replica_->raft().watermark_of(member); }
   bool is_rolled_back(const DurableWatermark& own) override { return replica_->raft().is_rolled_back(own); }
   void report_rollback(const DurableWatermark& own) override { replica_->on_watermark(loop_.now(), own); }
+  std::optional<LogIndex> no_member_since(NodeId id) override;
   void expect_peer(NodeId peer) override { peers_.directory().expect_peer(peer); }
   void stop_superseded(ClusterId cluster) override;
   void stop_removed() override { stop_removed_(); }

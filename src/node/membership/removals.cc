@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "coordination/common/command_builder.h"
+#include "keyspace/tables/feature_record.h"
 #include "node/common/features.h"
 
 namespace conclave::node {
@@ -40,6 +41,11 @@ void apply_configuration(keyspace::Keyspace& keyspace, const Entry& entry, const
 
 bool is_recorded_as_removed(const keyspace::Keyspace& keyspace, NodeId id) {
   return keyspace.system_record(removal_record_key(id)) != nullptr;
+}
+
+std::optional<LogIndex> removals_recorded_since(const keyspace::Keyspace& keyspace) {
+  if (feature_level(keyspace).value_or(0) < kRemovalsFeatureLevel) return std::nullopt;
+  return keyspace.system_record(keyspace::kFeatureLevelRecordKey)->last_write_index;
 }
 
 }  // namespace conclave::node

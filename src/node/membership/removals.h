@@ -7,6 +7,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <vector>
 
 #include "base/entry.h"
@@ -23,5 +24,7 @@ inline constexpr uint64_t kRemovalsFeatureLevel = 13;
 void apply_configuration(keyspace::Keyspace& keyspace, const Entry& entry, const Membership& before,
                          const Membership& after);
 [[nodiscard]] bool is_recorded_as_removed(const keyspace::Keyspace& keyspace, NodeId id);
+// Returns an index after which every removal that has been applied has a record, if there is one.
+[[nodiscard]] std::optional<LogIndex> removals_recorded_since(const keyspace::Keyspace& keyspace);
 
 }  // namespace conclave::node

@@ -7,7 +7,9 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 
+#include "base/entry.h"
 #include "base/membership.h"
 #include "base/types.h"
 
@@ -30,6 +32,12 @@ struct Callee {
 };
 
 [[nodiscard]] bool admits(const Callee& callee, const Caller& caller);
+// Returns whether an unknown caller must have been added while this server was away. `watermark` is what it knows this
+// server to have stored, and a removed server's ends at its removal. `no_member_since` is an index since which the
+// caller has certainly not been a member in this server's history. That also covers a watermark that is a little
+// behind, because this server crashed before it could acknowledge its newest configuration.
+[[nodiscard]] bool was_added_meanwhile(const DurableWatermark& watermark, Position configured_at,
+                                       std::optional<LogIndex> no_member_since);
 // Returns whether a server that has this configuration and incarnation has caught up with its own addition.
 [[nodiscard]] bool knows_members(const Membership& membership, NodeId self, Incarnation incarnation);
 // The first member at an address gets an id that derives from it, and each later one the next that was never used.

@@ -466,15 +466,12 @@ void Formation::on_refused_greeting(Instant now, NodeId from, ClusterId cluster,
 }
 
 // The sender was added while this server was away, and may need its vote. Or it was removed, and must be kept out:
-// removed servers on old disks can elect a leader, whose snapshot would replace this server's data. Only the first
-// kind knows that this server has stored its newest configuration.
+// removed servers on old disks can elect a leader, whose snapshot would replace this server's data.
 void Formation::on_greeting_of_unknown_member(NodeId from, const Presence& presence) {
   if (!presence.watermark) return;
   const ReplicaFacts replica = host_.replica();
-  if (std::pair(presence.watermark->term, presence.watermark->last) >=
-      std::pair(replica.configured_at.term, replica.configured_at)) {
+  if (was_added_meanwhile(*presence.watermark, replica.configured_at, host_.no_member_since(from)))
     host_.expect_peer(from);
-  }
   // With TLS, nobody has checked whose certificate the sender has, so it must not be able to end a real quorum.
   const auto voters = std::ranges::count(replica.membership.members(), MemberRole::kVoter, &Member::role);
   if (!options_.has_peer_tls || voters == 1) check_for_rollback(from, presence);

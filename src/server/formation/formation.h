@@ -106,6 +106,8 @@ class FormationHost {
   [[nodiscard]] virtual ReplicaFacts replica() = 0;
   // Returns what the replica knows a member to have stored.
   [[nodiscard]] virtual std::optional<DurableWatermark> watermark_of(NodeId member) = 0;
+  // Returns the index from which removals are recorded, unless a record or a configuration in the log has this id.
+  [[nodiscard]] virtual std::optional<LogIndex> no_member_since(NodeId id) = 0;
   // Returns whether the watermark proves that the replica started from a rolled-back disk.
   [[nodiscard]] virtual bool is_rolled_back(const DurableWatermark& own) = 0;
   // Makes the replica give up its vote, and wait to be readmitted.

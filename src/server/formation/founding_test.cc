@@ -50,6 +50,7 @@ class EmptyServer final : public FormationHost {
   void start_replica(Duration) override {}
   ReplicaFacts replica() override { return {.membership = membership_}; }
   std::optional<DurableWatermark> watermark_of(NodeId) override { return std::nullopt; }
+  std::optional<LogIndex> no_member_since(NodeId) override { return std::nullopt; }
   bool is_rolled_back(const DurableWatermark&) override { return false; }
   void report_rollback(const DurableWatermark&) override {}
   void expect_peer(NodeId) override {}
