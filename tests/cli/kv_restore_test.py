@@ -291,9 +291,22 @@ class Tasks(Restores):
         self.conclave("queue", "create", "app/jobs", "--attempts", "3")
         self.conclave("queue", "delete", "app/shards")
         self.conclave("pool", "create", "app/shards")
+        self.assertEqual(self.restore("app/jobs/", "--tasks", code=FALSE), {"app/jobs/a": ("task", "now_a_queue")})
+        self.conclave("queue", "set", "app/jobs", "--open")
         self.assertEqual(self.restore("app/jobs/"), {"app/jobs/a": ("task", "needs_tasks_flag")})
         self.assertEqual(self.restore("app/", "--tasks"), {"app/jobs/a": ("task", "add"), "app/shards/a": ("task", "now_a_pool")})
-        self.assertEqual(self.settings("app/jobs"), {"attempts": 3, "paused": True})
+        self.assertEqual(self.settings("app/jobs"), {"attempts": 3, "open": True, "paused": True})
+
+    def test_an_open_queue_does_not_come_back_over_newer_data(self) -> None:
+        self.conclave("queue", "create", "app/jobs", "--open")
+        self.put("app/jobs/task")
+        self.save()
+        self.wipe("app/")
+        self.conclave("queue", "delete", "app/jobs")
+        self.put("app/jobs/record")
+        self.conclave("kv", "restore", "backup", "app/", "--tasks", "--yes", code=FALSE)
+        self.assertEqual(list(self.values("app/")), [b"app/jobs/record"])
+        self.conclave("queue", "status", "app/jobs", code=FALSE)
 
     def test_a_part_of_a_queue_and_then_the_rest(self):
         self.conclave("queue", "create", "jobs", "--attempts", "3")

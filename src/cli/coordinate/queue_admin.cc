@@ -121,7 +121,8 @@ Outcome<> run_create(const Arguments& arguments, client::Client& client) {
   if (*created) {
     fmt::print("created queue '{}'\n", escape_controls(arguments.queue));
   } else {
-    fmt::print("queue '{}' already exists\n", escape_controls(arguments.queue));
+    fmt::print("queue '{}' already exists{}\n", escape_controls(arguments.queue),
+               arguments.is_open ? ", and is open" : "");
   }
   return {};
 }

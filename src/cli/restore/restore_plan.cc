@@ -146,11 +146,20 @@ class RestorePlanner {
     return is_item ? Kind::kItem : Kind::kKey;
   }
 
+  // The tasks of an open queue can be older than its declaration.
+  [[nodiscard]] bool was_meant_for_queue(const PlannedKey& key) const {
+    const std::string& parent = key.saved->parent;
+    const std::string queue = key.kind == Kind::kDeadLetter ? server::queue_of_dead_letters(parent) : parent;
+    if (saved_.queues.contains(parent) || saved_.queues.contains(queue)) return true;
+    return !saved_.pools.contains(parent) && queues_.at(queue).open();
+  }
+
   // For a key that is missing or differs.
   [[nodiscard]] Action action_for(const PlannedKey& key) const {
     const server::SavedKey& saved = *key.saved;
     const bool exists = key.action == Action::kOverwrite;
     if (key.is_queued() && is_a_pool_now(saved.parent)) return Action::kNowAPool;
+    if (key.is_queued() && !was_meant_for_queue(key)) return Action::kNowAQueue;
     if ((key.is_queued() || key.kind == Kind::kOncePerRecord) && !plan_.choices.includes_tasks)
       return Action::kNeedsTasksFlag;
     if (exists && !plan_.choices.overwrites) return Action::kDiffers;

@@ -33,6 +33,7 @@ struct PlannedKey {
     kRestoredBefore,
     kNowAPool,
     kTooLarge,
+    kNowAQueue,
     kCannotBeDelayed,
     kWrittenMeanwhile,
   };

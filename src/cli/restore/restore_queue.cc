@@ -82,13 +82,16 @@ Outcome<> QueueRestore::pause(const std::string& queue) {
     *create.mutable_settings() = found->second;
   create.mutable_settings()->set_paused(true);
   // A queue that exists stays open or closed. A closed one takes these transactions, which compare its declaration.
+  // A new one is declared closed at first, so that the servers refuse it if data has been stored below its name.
   ASSIGN_OR_RETURN(const mvccpb::KeyValue live, calls_.get(declaration_key_of(queue)));
-  if (live.mod_revision() != 0 || !create.settings().open()) create.mutable_settings()->clear_open();
+  const bool is_to_be_opened = live.mod_revision() == 0 && create.settings().open();
+  create.mutable_settings()->clear_open();
   ASSIGN_OR_RETURN(const Answer answer, calls_.try_call(rpc::queues::kCreate, create));
   if (!is_refused_with(answer, reason::kQueueDiffers)) RETURN_IF_ERROR(calls_.parse<v1::QueueCreated>(answer));
   v1::UpdateQueue update;
   update.set_name(queue);
   update.mutable_settings()->set_paused(true);
+  if (is_to_be_opened) update.mutable_settings()->set_open(true);
   RETURN_IF_ERROR(calls_.call(rpc::queues::kUpdate, update));
   return {};
 }

@@ -41,6 +41,8 @@ constexpr auto kRestoreActionWords = std::to_array<RestoreWords>({
     {"restored_before", "left, because an earlier restore of this backup has dealt with them and they may have run"},
     {"now_a_pool", "left, because their queue's name is a pool's now"},
     {"too_large", "left, because a request has no room for both their value and a condition"},
+    {"now_a_queue",
+     "left, because the backup has them as data, which the queue that has their name now would run and delete"},
     {"cannot_be_delayed", "left, because they cannot get their delay: they exceed 64 KiB, or are unique and present"},
     {"written_meanwhile", "not restored, because somebody changed them or declared their queue since the preview"},
 });

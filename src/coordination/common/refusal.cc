@@ -103,11 +103,11 @@ std::optional<DetailedRefusal> name_conflict_of(const keyspace::Reply& reply) {
     case ErrorId::kWouldDeleteTask:
       return refusal(
           "'{0}' is a task of the queue '{1}', and would count as done; nothing was deleted: narrow the prefix, or "
-          "first run `conclave queue purge {1}`, with --dead for dead tasks");
+          "first run `conclave queue purge {1}`, with --dead for dead tasks. A running task must end, or be cancelled");
     case ErrorId::kPlainKeyBelowName:
       return refusal(
           "plain keys lie below '{1}/', such as '{0}', and the queue would take them for its own and delete them: give "
-          "it another name. If they are tasks, declare the queue with `conclave queue create --open`");
+          "it another name. If they are tasks, declare the queue with `conclave queue create {1} --open`");
     default:
       return std::nullopt;
   }
