@@ -430,7 +430,7 @@ api::ServiceOptions ServerProcess::service_options() {
 void ServerProcess::stop_removed() {
   log_warning("removed",
               "this server was removed from the cluster; shutting down. To add it again, move its directory away and "
-              "run `conclave member add`");
+              "run `conclave member add`, unless you already have");
   was_removed_before_ = identity().removed;
   storage_->mark_removed(true);
   if (stop_requests_ == 0) stop();

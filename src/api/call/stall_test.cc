@@ -177,6 +177,16 @@ TEST_P(StallTest, AServerThatIsNotBehindKeepsItsWatchers) {
   EXPECT_EQ(kept->outcome(), "open");
 }
 
+TEST_P(StallTest, DisksThatPauseTogetherLeaveTheBalancerItsServers) {
+  for (uint64_t id = 1; id <= 3; ++id) cluster_.server(id).disk_stopped = true;
+  etcdserverpb::PutRequest put;
+  put.set_key("key");
+  const auto pending = cluster_.call("/etcdserverpb.KV/Put", put, leader_);
+  cluster_.advance(4s);
+  ASSERT_TRUE(page("/metrics").body.contains(R"(storage_state{state="hanging"} 1)"));
+  EXPECT_EQ(page("/readyz?exclude=linearizable_read").status, 200);
+}
+
 INSTANTIATE_TEST_SUITE_P(EachCause, StallTest,
                          ::testing::Values(StorageState::kLogFull, StorageState::kFilesLost, StorageState::kHanging),
                          [](const auto& cause) { return std::string(to_string(cause.param)); });

@@ -189,7 +189,8 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
       const node::StorageState storage = context_.replica().storage_state(context_.now());
       const bool is_full = storage == node::StorageState::kLogFull;
       const bool has_lost_files = storage == node::StorageState::kFilesLost;
-      const bool is_hanging = storage == node::StorageState::kHanging;
+      // If all disks pause together, a balancer that dropped every server would end leases that they can still renew.
+      const bool is_hanging = storage == node::StorageState::kHanging && context_.is_stalled();
       answer(response_for_checks({{.name = "data_corruption", .failure = corrupt ? "alarm activated: CORRUPT" : ""},
                                   {.name = "data_files", .failure = has_lost_files ? kFilesLostReason : ""},
                                   {.name = "disk_space", .failure = is_full ? "the disk is full" : ""},

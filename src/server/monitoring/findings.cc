@@ -438,8 +438,11 @@ class Diagnosis {
     if (inputs_.waits_for != StartupWait::kNothing && !server.is_replica())
       return "Start it, with the same --join as the others. If it runs, check the network.";
     // Members can be changed only with a quorum.
-    if (!view_.has_quorum())
-      return fmt::format("If it runs, check the network between it and {}. If not, start it.", view_.seen_by());
+    if (!view_.has_quorum()) {
+      return fmt::format(
+          "If it runs, check the network between it and {0}, and that its --join lists {0}. If not, start it.",
+          view_.seen_by());
+    }
     // A replacement would become a voter.
     const std::string command =
         server.role() == "learner"
