@@ -257,6 +257,14 @@ groups:
           summary: "Nearly all attempts in the queue {{ $labels.queue }} have failed for {{ $value | humanizeDuration }}."
           runbook_url: docs/operate/monitoring.md#conclavequeuefailing
 
+      - alert: ConclaveQueueResultsFilling
+        expr: max by (cluster, namespace, job, queue) (conclave_queue_result_bytes{job=~"conclave.*"} / (conclave_queue_result_limit_bytes{job=~"conclave.*"} > 0)) >= 0.5
+        labels:
+          severity: warning
+        annotations:
+          summary: "The results of the queue {{ $labels.queue }} take {{ $value | humanizePercentage }} of their room. Lower its keep_result, or raise the quota."
+          runbook_url: docs/operate/monitoring.md#conclavequeueresultsfilling
+
       - alert: ConclaveQueueDeadTasks
         expr: max by (cluster, namespace, job, queue) (conclave_queue_tasks{job=~"conclave.*", state="dead"}) > 0
         labels:

@@ -58,7 +58,7 @@ void check_records(ByteView bytes) {
   if (const auto mark = decode_unique_mark(bytes)) require(decode_unique_mark(encode_unique_mark(*mark)) == mark);
   if (Headers headers, again; decode_headers(bytes, headers))
     require(decode_headers(encode_headers(headers), again) && again.size() == headers.size());
-  if (const auto result = decode_result(bytes)) require(result->value.size() < bytes.size());
+  if (const auto result = decode_end_record(bytes)) require(result->value.size() < bytes.size());
   if (const auto item = parse_loss_timer_key(bytes)) require(loss_timer_key(item->pool, item->item) == bytes);
   require(validate_settings(decode_queue_settings(bytes)).empty());
   if (const auto created = decode_delay_record(bytes))
@@ -93,7 +93,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   check_records(bytes);
   CheckedBackend backend;
   backend.coordinator().set_leading(Term(1));
-  backend.apply({.kind = keyspace::CommandKind::kInternal}, encode_create_pool("p", {}));
+  backend.apply({.kind = keyspace::CommandKind::kInternal}, encode_create_pool(backend.view(), "p", {}));
   StreamId streams[] = {backend.open_stream(), backend.open_stream()};
   ByteReader reader(bytes);
   for (size_t step = 0; step < kStepsMax && reader.ok() && !reader.rest().empty(); ++step) {

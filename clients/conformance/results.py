@@ -85,6 +85,20 @@ class Results(Tasks):
         self.ask("queue/cancel", queue=self.name, task="t")
         self.assertEqual(caller.expect("outcome", 5)["reason"], "NO_TASK")
 
+    def test_a_cancelled_task_is_told_to_stop_and_then_frees_its_place(self) -> None:
+        self.create_queue(running_max=1)
+        caller, worker = self.driver(), self.worker()
+        for value in "hold", "swallow":
+            granted = len(worker.events("granted"))
+            self.enqueue(caller, value, value)
+            self.enqueue(caller, "next", f"result:after {value}")
+            worker.expect("granted", granted + 1)
+            self.ask("queue/cancel", queue=self.name, task=value)
+            self.assertEqual(self.outcome(caller, "next"), ("", f"after {value}"))
+            self.assertEqual(self.outcome(caller, value), ("NO_TASK", ""))
+            worker.expect("ended", granted + 2)
+        self.assertEqual((self.tasks(self.name), len(worker.events("granted"))), ({}, 4))
+
     def test_a_queue_that_keeps_no_results_says_so_at_once(self):
         self.create_queue(keep_result_ms=0)
         caller = self.driver()

@@ -88,7 +88,7 @@ const (
 	NoResult       ResultState = "NO_RESULT" // The task is not done, or only its name is remembered.
 	ResultKept     ResultState = "RESULT_KEPT"
 	ResultTooLarge ResultState = "RESULT_TOO_LARGE" // It had more than 16 KiB.
-	ResultDropped  ResultState = "RESULT_DROPPED"   // It was dropped to protect a quota or a write rate.
+	ResultDropped  ResultState = "RESULT_DROPPED"   // The cluster was out of room.
 )
 
 // Retried counts the tasks that were made due. Skipped ones stay dead, because a worker has them or their name is taken.

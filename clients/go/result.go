@@ -33,7 +33,7 @@ func (e *DeadTaskError) Error() string { return e.Text }
 //   - TASK_DEAD: its last attempt has failed; see [DeadTaskError].
 //   - TASK_NOT_FINISHED: the deadline of ctx has passed. The task goes on, so you can ask again.
 //   - NO_TASK: it never existed, was cancelled, or was done more than KeepResult ago.
-//   - RESULT_TOO_LARGE, RESULT_DROPPED: it is done, but its result had more than 16 KiB, or the cluster was short of room.
+//   - RESULT_TOO_LARGE, RESULT_DROPPED: it is done, but its result had more than 16 KiB, or the cluster was out of room.
 //   - RESULTS_NOT_KEPT: the queue lacks the setting.
 func (c *Client) TaskResult(ctx context.Context, queue, task string) ([]byte, error) {
 	return resultQuery{client: c, queue: queue, task: task}.wait(ctx)
@@ -146,7 +146,7 @@ func (q resultQuery) resultOf(task taskAnswer) ([]byte, error) {
 		return nil, doneBut("RESULT_TOO_LARGE", "its result had more than %d bytes; store it elsewhere, and return its address",
 			limits.TaskResultBytesMax)
 	case task.ResultState == ResultDropped:
-		return nil, doneBut("RESULT_DROPPED", "its result was dropped to protect a quota or a rate")
+		return nil, doneBut("RESULT_DROPPED", "its result was dropped, because the cluster was out of room")
 	}
 	return nil, doneBut("RESULTS_NOT_KEPT", "only its name is remembered; the queue's setting KeepResult says how long a result is kept")
 }

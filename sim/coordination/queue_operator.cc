@@ -3,6 +3,7 @@
 #include <array>
 
 #include "api/admission/alarms.h"
+#include "base/reasons.h"
 #include "conclave/v1/cluster.pb.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
@@ -85,7 +86,7 @@ void QueueOperator::call_queue_method(size_t node, const std::string& queue, con
     v1::DescribeTask request;
     request.set_queue(queue);
     request.set_task(task);
-    cluster.call(node, "/conclave.v1.Queues/Task", request);
+    cluster.call(node, "/conclave.v1.Queues/Task", request, check_report({queue, task}));
   } else if (draw < 22) {
     v1::CreateQueue request;
     request.set_name(queue);
@@ -104,12 +105,18 @@ void QueueOperator::ask_for_outcome(const AttachmentCheck::Name& name) {
   request.set_queue(name.first);
   request.set_task(name.second);
   if (random_.coin()) request.set_wait_ms(random_.below(1500));
-  AttachmentCheck& check = context_.queues.attachments;
-  context_.cluster.call(context_.cluster.pick_server(), "/conclave.v1.Queues/Outcome", request,
-                        [&check, name, asked_at = check.applied_index()](const NodeResponse& answer) {
-                          if (answer.is_ok())
-                            check.note_outcome(name, asked_at, parse_answer<v1::TaskDescription>(answer.message));
-                        });
+  context_.cluster.call(context_.cluster.pick_server(), "/conclave.v1.Queues/Outcome", request, check_report(name));
+}
+
+NodeCluster::Done QueueOperator::check_report(const AttachmentCheck::Name& name) const {
+  return [&checks = context_.queues, name,
+          asked_at = context_.queues.attachments.applied_index()](const NodeResponse& answer) {
+    if (answer.reason == reason::kNoTask) checks.endings.note_report(name, asked_at, std::nullopt);
+    if (!answer.is_ok()) return;
+    const auto task = parse_answer<v1::TaskDescription>(answer.message);
+    checks.attachments.note_outcome(name, asked_at, task);
+    checks.endings.note_report(name, asked_at, task);
+  };
 }
 
 v1::QueueSettings QueueOperator::draw_settings() {

@@ -2,11 +2,14 @@
 // queues, changes their settings, and lets the tasks fill the quota.
 #pragma once
 
+#include <functional>
 #include <string>
 
 #include "sim/coordination/session_owner.h"
 
 namespace conclave::sim {
+
+struct NodeResponse;
 
 class QueueOperator {
  public:
@@ -23,6 +26,7 @@ class QueueOperator {
   void open_queue(const std::string& queue);
   void call_queue_method(size_t node, const std::string& queue, const std::string& task);
   void ask_for_outcome(const AttachmentCheck::Name& name);
+  [[nodiscard]] std::function<void(const NodeResponse&)> check_report(const AttachmentCheck::Name& name) const;
   [[nodiscard]] v1::QueueSettings draw_settings();
   void schedule_quota_change();
   void restore_quota();

@@ -208,12 +208,19 @@ void SessionClients::delete_schedules() {
 // Deletes the users' keys, the queues and the pools, in no particular order. It is repeated until they are gone.
 void SessionClients::delete_everything() {
   NodeCluster& cluster = context_.cluster;
+  // A unique name is the user's until it runs out or is purged, which needs its queue.
+  std::set<std::string> queues_with_done_names;
+  for (const auto& [record, value] : idle_check_.records()) {
+    if (const auto name = QueueHistory::task_of_record("timer/done/", record))
+      queues_with_done_names.insert(name->first);
+  }
   std::set<std::string> prefixes;
   for (const std::string& key : idle_check_.keys()) {
     if (key.starts_with(kQueueKeyPrefix)) {
       v1::DeleteQueue request;
       request.set_name(key.substr(kQueueKeyPrefix.size()));
-      cluster.call(cluster.pick_server(), "/conclave.v1.Queues/Delete", request);
+      if (!queues_with_done_names.contains(request.name()))
+        cluster.call(cluster.pick_server(), "/conclave.v1.Queues/Delete", request);
       // A closed queue keeps its tasks, and cannot be deleted with them.
       v1::UpdateQueue opening;
       opening.set_name(request.name());
@@ -226,12 +233,6 @@ void SessionClients::delete_everything() {
     } else if (is_users_key(key)) {
       prefixes.insert(key.substr(0, key.find('/')));
     }
-  }
-  // A unique name is the user's until it runs out or is purged.
-  std::set<std::string> queues_with_done_names;
-  for (const auto& [record, value] : idle_check_.records()) {
-    if (const auto name = QueueHistory::task_of_record("timer/done/", record))
-      queues_with_done_names.insert(name->first);
   }
   for (const std::string& queue : queues_with_done_names) {
     v1::CreateQueue deleted;

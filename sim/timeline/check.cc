@@ -46,9 +46,14 @@ void TimelineCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   const auto live = live_.find(event.key);
   const bool existed = live != live_.end();
   const int64_t token = existed ? std::get<1>(live->second) : revision;
-  if (existed && std::get<2>(live->second) == event.lease.value()) return;
+  if (existed && std::get<2>(live->second) == event.lease.value()) {
+    if (event.key.starts_with(kOwned) && is_task_key(std::get<0>(live->second)))
+      stopping_.insert(std::get<0>(live->second));
+    return;
+  }
   if (existed) end(GrantId(live->second), revision);
   if (is_task_key(event.key)) {
+    if (!event.is_put) stopping_.erase(event.key);
     const auto owner = live_.find(std::string(kOwned) + event.key);
     if (event.is_put) {
       task_revisions_[event.key] = revision;
@@ -67,6 +72,7 @@ void TimelineCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
                                       : event.key;
   const GrantId id(name, token, event.lease.value());
   live_[event.key] = id;
+  stopping_.erase(name);
   lives_.emplace(id, Life{.key = event.key, .is_claim = is_claim, .is_task = is_owned && is_task_key(name)});
 }
 
@@ -89,7 +95,9 @@ void TimelineCheck::judge_end(const GrantId& id, Life& life) const {
   const auto found = requests_.find({session, header.sequence});
   const bool is_own = static_cast<int64_t>(header.session.value()) == session && found != requests_.end();
   const auto task = task_revisions_.find(name);
-  if (ended_leases_.contains(session)) {
+  if (stopping_.contains(name)) {
+    life.causes = {"cancelled"};
+  } else if (ended_leases_.contains(session)) {
     life.causes = {header.term != Term() ? "expired" : header.kind == CommandKind::kLeaseExpire ? "killed" : "closed"};
   } else if (is_own && life.is_task && task != task_revisions_.end() && task->second > token) {
     life.causes = {"replaced"};

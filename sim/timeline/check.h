@@ -66,6 +66,7 @@ class TimelineCheck final : public NodeCheck::Observer {
   std::set<GrantId> told_;
   std::map<std::pair<int64_t, uint64_t>, v1::SessionRequest> requests_;  // by session and sequence
   std::map<std::string, int64_t> task_revisions_;
+  std::set<std::string> stopping_;  // the tasks that were cancelled under their owner
 
   NodeCheck::AppliedCommand command_;
   std::vector<std::pair<GrantId, Life*>> ended_now_;

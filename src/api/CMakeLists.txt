@@ -17,7 +17,7 @@ conclave_library(conclave_api
     native/group_feed.cc admission/classification.cc admission/move_guard.cc admission/grant_pause.cc json/batch.cc json/plain_json.cc
     cluster/upkeep_calls.cc
     timeline/timeline.cc timeline/timeline_call.cc
-    call/sliced_call.cc etcd/measured_read.cc admission/credits.cc call/watch_heartbeat.cc admission/output_budget.cc
+    call/sliced_call.cc etcd/measured_read.cc admission/credits.cc call/watch_heartbeat.cc admission/stack_trace_budget.cc
   DEPENDS conclave_timeline conclave_timeline_proto
     conclave_access conclave_base conclave_env conclave_json conclave_keyspace conclave_coordination conclave_diagnosis conclave_net conclave_node conclave_proto OpenSSL::Crypto)
 target_link_libraries(conclave_api PRIVATE nlohmann_json::nlohmann_json)

@@ -13,6 +13,8 @@ inline constexpr uint64_t kRunsFeatureLevel = 9;
 inline constexpr uint64_t kClaimsFeatureLevel = 10;
 // From this level on, the keys below a name have one owner (keyspace/commands/name_owner.h).
 inline constexpr uint64_t kNameOwnersFeatureLevel = 13;
+// From this level on, the records of tasks say how they have ended (coordination/work/task_endings.h).
+inline constexpr uint64_t kEndRecordsFeatureLevel = 13;
 
 // The floor, which is the highest level of the previous release. Only replay and the decoders deal with lower levels.
 inline constexpr uint64_t kFeatureLevelMin = 12;

@@ -175,7 +175,7 @@ inline constexpr char kQueueDiffers[] = "QUEUE_DIFFERS";
 inline constexpr char kQueueFull[] = "QUEUE_FULL";
 // The queue keeps no results, because it lacks the setting for that.
 inline constexpr char kResultsNotKept[] = "RESULTS_NOT_KEPT";
-// The task is done, but its result was dropped to protect a quota or a write rate.
+// The task is done, but its result was dropped, because the cluster was out of room.
 inline constexpr char kResultDropped[] = "RESULT_DROPPED";
 // The task is done, but its result was larger than 16 KiB.
 inline constexpr char kResultTooLarge[] = "RESULT_TOO_LARGE";

@@ -87,14 +87,19 @@ export function attemptsPanel(minutes) {
 	const peak = Math.max(0, ...minutes.map(({ done = 0, failed = 0 }) => done + failed));
 	/** A single failure stays visible beside thousands of successes. @param {number} amount */
 	const heightOf = (amount) => (amount ? Math.max(1.5, 98 * amount / peak) : 0);
-	const bars = minutes.map(({ done = 0, failed = 0 }, index) => {
-		const ago = minutes.length - 1 - index;
-		const x = MINUTES - 1 - ago;
+	// A server that has restarted knows nothing of the earlier minutes, which must not look like idle ones.
+	/** @type {typeof minutes} */
+	const hour = [...Array(Math.max(0, MINUTES - minutes.length)).fill({ unknown: true }), ...minutes];
+	const bars = hour.map(({ done = 0, failed = 0, unknown }, x) => {
+		const ago = MINUTES - 1 - x;
+		const counts = `${count(done)} done, ${count(failed)} failed`;
+		const text = !unknown ? counts : done + failed ? `at least ${counts}` : 'not seen by this server';
 		return {
+			unknown: unknown ? `M${x} 0h1V100h-1Z` : '',
 			done: `M${x + 0.1} 100v${-heightOf(done)}h.8V100Z`,
 			failed: `M${x + 0.1} ${100 - heightOf(done)}v${-heightOf(failed)}h.8v${heightOf(failed)}Z`,
 			hover: h('rect', { x: String(x), width: '1', height: '100' },
-				h('title', `${ago ? `${ago} min ago` : 'This minute'}: ${count(done)} done, ${count(failed)} failed`)),
+				h('title', `${ago ? `${ago} min ago` : 'This minute'}: ${text}`)),
 		};
 	});
 	const outcomes = /** @type {const} */ (['done', 'failed']);
@@ -102,8 +107,10 @@ export function attemptsPanel(minutes) {
 		h('figcaption',
 			outcomes.map((outcome) =>
 				h('span', h(`span.cell.${outcome}`), h('strong', count(sum(minutes, (each) => each[outcome]))), ` ${outcome}`)),
+			hour.some(({ unknown }) => unknown) && h('span.muted', h('span.cell.unknown'), 'not seen'),
 			h('small.muted', `peak ${count(peak)}/min`)),
 		h('svg', { viewBox: `0 0 ${MINUTES} 100`, preserveAspectRatio: 'none', role: 'img', 'aria-label': 'Attempts by minute' },
+			h('path.unknown', { d: bars.map((bar) => bar.unknown).join('') }),
 			outcomes.map((outcome) => h(`path.${outcome}`, { d: bars.map((bar) => bar[outcome]).join('') })),
 			bars.map(({ hover }) => hover)),
 		h('p.axis', h('span', '60 min ago'), h('span', '30 min ago'), h('span', 'now'))));

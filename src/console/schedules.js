@@ -94,7 +94,7 @@ async function scheduleDetail(name) {
 			Overlap: settings.allow_overlap ? 'allowed' : 'skipped',
 			Creator: schedule.creator,
 			Runs: count(schedule.runs),
-			'Last run': runTime(schedule.last),
+			'Last run': runTime(schedule.last_run?.time ?? schedule.last),
 			Outcome: outcomeOf(schedule),
 			'Next runs': schedule.next?.map((run) => h('div', runTime(run))),
 			'Last skip': schedule.last_skipped && runTime(schedule.last_skipped),

@@ -63,6 +63,7 @@ export async function tasksPanel(queue, wanted, query) {
 
 /** @param {Task} task @param {Queue} [queue] Tells why a task waits. */
 function taskState(task, queue) {
+	if (task.stopping && task.state === 'RUNNING') return mark('note', ['cancelled, stopping on ', sessionLink(task.session, task.worker)]);
 	if (task.state === 'RUNNING') {
 		return mark('good', ['running on ', sessionLink(task.session, task.worker), ` for ${duration(task.for_ms)}`]);
 	}
@@ -151,7 +152,8 @@ function taskDetail(task, queueLink) {
 				bytes ? 'It is too large to show here.' : 'It is empty.', bytes),
 			headers && [subheading('Headers'), h('dl.facts.headers', headers.map(({ name, value }) => h('div', h('dt', name), h('dd', value))))],
 			resultState && part('Result', result && formatValue(atob(result)),
-				{ RESULT_KEPT: 'It is empty.', RESULT_TOO_LARGE: 'It was not kept, because it had more than 16 KiB.' }[resultState] ?? NOT_KEPT),
+				{ RESULT_KEPT: 'It is empty.', RESULT_TOO_LARGE: 'It was not kept, because it had more than 16 KiB.' }[resultState]
+					?? 'It was not kept, because the cluster was out of room.'),
 		],
 	];
 }

@@ -17,7 +17,7 @@ conclave_library(conclave_coordination
     work/failure_streak.cc schedule/runs.cc inspection/break_call.cc work/away_marks.cc queue/wait_reason.cc
     work/large_entry.cc queue/pass_call.cc inspection/team_sessions.cc work/declaration.cc work/task_attachments.cc work/item_errors.cc
     queue/outcome_call.cc queue/task_description.cc queue/attempt_history.cc queue/purge_call.cc queue/retry_call.cc
-    inspection/break_session_call.cc names/name_owners.cc
+    inspection/break_session_call.cc names/name_owners.cc queue/result_room.cc work/task_endings.cc
   DEPENDS conclave_access conclave_base conclave_calendar conclave_keyspace conclave_proto
   PRIVATE_NAMES kFormatVersion kRetryDelay)
 

@@ -52,7 +52,7 @@ class Coordinator::Impl {
   GroupPrimitive groups{parts};
   PoolPrimitive pools{parts, groups.members(), timers};
   QueuePrimitive queues{parts, pools.items()};
-  TaskCleanup task_cleanup{parts};
+  TaskCleanup task_cleanup{parts, queues.queues(), timers};
   OldDelays old_delays{parts};
   RevokedWaiters revoked_waiters{parts, claims};
   Schedules schedules{parts};

@@ -9,6 +9,7 @@
 #include "text/plural.h"
 #include "text/quoting.h"
 #include "text/short_duration.h"
+#include "text/sizes.h"
 
 namespace conclave::diagnosis {
 namespace {
@@ -45,6 +46,22 @@ Problem waiting_tasks_problem(const v1::QueueDescription& queue) {
                   may_be_limited ? " or is at one of its limits" : ""),
       may_be_limited ? fmt::format("`conclave queue status {}` shows the limits.", quote_final_argument(queue.name()))
                      : fmt::format("Start a worker: `conclave queue work {} -- COMMAND`.", shell_quote(queue.name())));
+}
+
+Problem results_problem(const v1::QueueDescription& queue, bool is_held_back) {
+  const std::string kept = describe_size(static_cast<uint64_t>(queue.result_bytes()));
+  return make_problem(
+      {.kind = "queue", .name = queue.name()}, kWarning, is_held_back ? "results_full" : "results_filling",
+      is_held_back
+          ? fmt::format(
+                "no task of the queue '{}' starts until results expire or running tasks end; its results take {}",
+                queue.name(), kept)
+          : fmt::format("the results of the queue '{}' take {}; at about {}, its tasks wait until results expire",
+                        queue.name(), kept, describe_size(static_cast<uint64_t>(queue.result_limit_bytes()))),
+      fmt::format("Results get at most a quarter of the quota, and each running task has 16 KiB of that set aside. "
+                  "Raise the quota, or free older results at once with `conclave queue set "
+                  "--keep-result DURATION {}`. `conclave kv usage` shows whether other queues or data take the room.",
+                  quote_final_argument(queue.name())));
 }
 
 }  // namespace
@@ -112,6 +129,9 @@ Problems queue_problems(const v1::QueueDescription& queue, int64_t long_wait_ms)
             "`conclave queue pause {0}`.",
             quote_final_argument(queue.name()))));
   }
+  const bool is_held_back = queue.wait_reason() == "RESULTS_FULL";
+  if (is_held_back || (queue.result_limit_bytes() > 0 && 2 * queue.result_bytes() >= queue.result_limit_bytes()))
+    problems.push_back(results_problem(queue, is_held_back));
   if (queue.dead() > 0) {
     problems.push_back(make_problem(
         subject, kWarning, "dead_tasks",
@@ -149,7 +169,8 @@ Problems queue_problems(const v1::QueueDescription& queue, int64_t long_wait_ms)
                      permission_remedy(queue.name())));
     if (queue.workers() == 0) return problems;
   }
-  if (queue.waiting() > 0 && !queue.settings().paused() && (queue.workers() == 0 || queue.oldest_ms() >= long_wait_ms))
+  if (queue.waiting() > 0 && !queue.settings().paused() && !is_held_back &&
+      (queue.workers() == 0 || queue.oldest_ms() >= long_wait_ms))
     problems.push_back(waiting_tasks_problem(queue));
   return problems;
 }

@@ -2,7 +2,7 @@ conclave_library(conclave_keyspace
   SOURCES tables/clearance.cc commands/command.cc common/compare.cc commands/condition_evaluator.cc common/conflicts.cc common/errors.cc commands/execution.cc history_budget.cc interface.cc
     commands/claim_order.cc commands/internal_command.cc commands/name_owner.cc
     common/key_set.cc store/key_tree.cc store/key_tree_leases.cc store/key_tree_search.cc keyspace.cc tables/namespace_count.cc tables/namespaces.cc common/requests.cc snapshot.cc store/store.cc
-    store/range_read.cc tables/tables.cc store/txn_read.cc commands/validate.cc watch/watch_hub.cc watch/watch_registry.cc watch/watch_stream.cc common/wire.cc commands/purpose.cc
+    store/range_read.cc tables/tables.cc tables/task_outputs.cc store/txn_read.cc commands/validate.cc watch/watch_hub.cc watch/watch_registry.cc watch/watch_stream.cc common/wire.cc commands/purpose.cc
   DEPENDS conclave_base conclave_proto
   PRIVATE_NAMES kFormatVersion)
 

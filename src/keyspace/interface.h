@@ -16,6 +16,7 @@
 #include "keyspace/commands/internal_command.h"
 #include "keyspace/common/requests.h"
 #include "keyspace/keyspace.h"
+#include "keyspace/tables/feature_record.h"
 #include "keyspace/tables/tables.h"
 
 namespace conclave::keyspace {
@@ -79,7 +80,12 @@ class View {
   [[nodiscard]] virtual const Session* session(SessionId id) const = 0;
   [[nodiscard]] virtual const Namespaces& namespaces() const = 0;
   [[nodiscard]] virtual const ClosedQueues& closed_queues() const = 0;
+  [[nodiscard]] virtual const TaskOutputs& task_outputs() const = 0;
 };
+
+[[nodiscard]] inline uint64_t feature_level_of(const View& view) {
+  return feature_level_in(view.system_record(kFeatureLevelRecordKey)).value_or(kFeatureLevelMax);
+}
 
 // The changes made by one log entry. Valid only during Observer::on_applied().
 struct Applied {
@@ -128,6 +134,7 @@ class KeyspaceView final : public View {
   [[nodiscard]] const Session* session(SessionId id) const override { return keyspace_.session(id); }
   [[nodiscard]] const Namespaces& namespaces() const override { return keyspace_.namespaces(); }
   [[nodiscard]] const ClosedQueues& closed_queues() const override { return keyspace_.tables().closed_queues(); }
+  [[nodiscard]] const TaskOutputs& task_outputs() const override { return keyspace_.tables().task_outputs(); }
 
  private:
   const Keyspace& keyspace_;

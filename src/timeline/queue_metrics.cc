@@ -63,6 +63,9 @@ void QueueMetrics::write(std::string& out) const {
   add_counter("conclave_queue_failed_total", "Attempts that failed or lost their worker while this server led.",
               &Counters::failed);
   add_counter("conclave_queue_dead_total", "Tasks that became dead letters while this server led.", &Counters::dead);
+  add_counter("conclave_queue_dropped_results_total",
+              "Results that were dropped while this server led, because the cluster was out of room.",
+              &Counters::dropped_results);
   add_histogram("conclave_queue_wait_seconds", "How long a task that was ready waited for a worker.",
                 &Counters::waiting);
   add_histogram("conclave_queue_run_seconds", "How long an attempt ran.", &Counters::running);

@@ -30,6 +30,7 @@ class QueueMetrics {
     uint64_t done = 0;
     uint64_t failed = 0;  // attempts, including the last one of a dead task and those whose worker was lost
     uint64_t dead = 0;
+    uint64_t dropped_results = 0;
     Histogram waiting;
     Histogram running;
   };

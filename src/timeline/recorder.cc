@@ -409,7 +409,7 @@ void Recorder::end(Grant& grant, const Ending& ending) {
   grant.state = Grant::State::kEnded;
   if (grant.kind != Kind::kTask) return;
   on_task_record(record);
-  count(grant.name, ending.cause, grant.since ? std::optional(stamp_.now - *grant.since) : std::nullopt);
+  count(grant.name, ending, grant.since ? std::optional(stamp_.now - *grant.since) : std::nullopt);
 }
 
 void Recorder::erase(Grant& grant) {
@@ -439,7 +439,7 @@ std::optional<Recorder::Ending> Recorder::ending_by_lease(const Grant& grant) co
 }
 
 Recorder::Ending Recorder::ending_of_deleted(const Grant& grant, const Version& event) {
-  if (grant.kind == Kind::kTask) return ending_of_attempt(grant);
+  if (grant.kind == Kind::kTask) return ending_of_attempt(grant, event);
   if (std::optional<Ending> ending = ending_by_lease(grant)) return std::move(*ending);
   if (grant.kind == Kind::kLock || grant.kind == Kind::kTerm) return ending_of_claim(grant);
   if (!is_by_holder(grant)) return {.cause = Cause::kBroken, .by = author()};
@@ -703,14 +703,27 @@ void Recorder::on_task(const Version& event) {
   if (event.is_tombstone() && std::ranges::binary_search(tasks_ended_now_, name)) return;
   const Queue* const queue = find_queue(name_of(name));
   if (queue == nullptr) return;
+  const keyspace::KeyspaceView view(*keyspace_);
+  const auto find_owner = [&] { return keyspace_->store().live_version(JoinedKey(kOwnershipKeyPrefix, name)); };
   if (!event.is_tombstone()) {
+    // A cancelled task is written again while its worker stops. Its attempt ends later, but the operator acts now.
+    const bool is_stop =
+        event.version > 1 && is_operators_call() && coordination::is_cancelled(view, queue->name, key_value_of(event));
+    if (const Version* const owner = is_stop ? find_owner() : nullptr) {
+      broken_claims_[owner->key] = {.cause = Cause::kCancelled, .by = author()};
+      return;
+    }
     const Client& client = client_of(coordination::lease_of(header_.session));
     const std::string by = header_.kind == CommandKind::kInternal && !header_.session.is_set() ? author() : client.user;
     const Cause cause = dead_tasks_retried_now_.contains(name) ? Cause::kRetried : Cause::kPut;
     return write_task_event({.cause = cause, .name = name, .description = client.description, .by = by});
   }
-  Ending ending = ending_of_task(name);
-  const Version* const owner = keyspace_->store().live_version(JoinedKey(kOwnershipKeyPrefix, name));
+  const coordination::Ending how =
+      coordination::ending_of_task(view, header_, event, {.queue = queue->name, .task = last_part_of(name)});
+  // The leader deletes a cancelled task once its worker has stopped, and the end of that attempt has told the story.
+  if (how == coordination::Ending::kCancelled && header_.term != Term()) return;
+  Ending ending = describe_ending(how, name);
+  const Version* const owner = find_owner();
   if (Grant* const running = owner == nullptr ? nullptr : grants_.find(hash_of(owner->key))) {
     // Such a transaction is usually the worker's own, which also stores the result.
     if (header_.kind == CommandKind::kTxn) ending.by.clear();
@@ -722,50 +735,59 @@ void Recorder::on_task(const Version& event) {
   if (ending.cause == Cause::kDead && stamp_.is_leaders) ++queue->counters->dead;
 }
 
-Recorder::Ending Recorder::ending_of_attempt(const Grant& grant) {
+Recorder::Ending Recorder::ending_of_attempt(const Grant& grant, const Version& deletion) {
+  const std::optional<coordination::Ending> ending =
+      coordination::ending_of_attempt(keyspace::KeyspaceView(*keyspace_), header_, deletion,
+                                      {.queue = name_of(grant.name), .task = last_part_of(grant.name)});
   const Version* const task = keyspace_->store().live_version(grant.name);
   if (task == nullptr) {
     tasks_ended_now_.push_back(grant.name);
-    if (std::optional<Ending> ending = ending_by_lease(grant)) return std::move(*ending);
-    return ending_of_task(grant.name);
+  } else {
+    ready_since_[task->key] = exact_now();
   }
-  ready_since_[task->key] = exact_now();
-  if (std::optional<Ending> ending = ending_by_lease(grant)) return std::move(*ending);
-  if (!is_by_holder(grant)) return {.cause = Cause::kBroken, .by = author()};
-  if (task->mod > grant.token) return {.cause = Cause::kReplaced, .detail = "the task was put again"};
-  std::optional<std::string> error = error_written_now(name_of(grant.name), last_part_of(grant.name));
-  return error ? Ending{.cause = Cause::kFailed, .detail = std::move(*error)} : Ending{.cause = Cause::kReleased};
+  if (ending == coordination::Ending::kCancelled && task != nullptr) {
+    const auto stopped = broken_claims_.find(grant.key);
+    return stopped != broken_claims_.end() ? stopped->second : Ending{.cause = Cause::kCancelled};
+  }
+  // This also tells why the session has ended.
+  if (std::optional<Ending> by_lease = ending_by_lease(grant)) return std::move(*by_lease);
+  return ending ? describe_ending(*ending, grant.name) : Ending{.cause = Cause::kBroken, .by = author()};
 }
 
-// Returns the reason for which this entry deleted the task.
-Recorder::Ending Recorder::ending_of_task(ByteView name) {
-  const ByteView queue = name_of(name);
-  const ByteView task = last_part_of(name);
-  const keyspace::Effects& effects = keyspace_->effects();
-  if (!effects.records.empty()) {
-    if (std::optional<std::string> error = error_written_now(coordination::dead_letter_queue_name(queue), task)) {
-      return {.cause = Cause::kDead, .detail = std::move(*error)};
-    }
+Recorder::Ending Recorder::describe_ending(coordination::Ending ending, ByteView name) const {
+  using enum coordination::Ending;
+  switch (ending) {
+    case kDone:
+      return {.cause = Cause::kDone, .by = header_.session.is_set() ? "" : author()};
+    case kDoneWithoutResult:
+      return {.cause = Cause::kDone, .detail = "its result was dropped", .has_lost_result = true};
+    case kFailed:
+    case kRefused:
+      return {.cause = Cause::kFailed, .detail = last_error_of(name_of(name), last_part_of(name))};
+    case kDead:
+      return {.cause = Cause::kDead,
+              .detail = last_error_of(coordination::dead_letter_queue_name(name_of(name)), last_part_of(name))};
+    case kPostponed:
+    case kGivenBack:
+      return {.cause = Cause::kReleased};
+    case kReplaced:
+      return {.cause = Cause::kReplaced, .detail = "the task was put again"};
+    case kLost:
+      return {.cause = Cause::kExpired};
+    case kCancelled:
+      return {.cause = Cause::kCancelled, .by = author()};
+    case kDropped:
+      return {.cause = Cause::kCancelled, .by = author(), .detail = "it had not started in time"};
+    case kRetried:
+      return {.cause = Cause::kRetried, .by = author()};
   }
-  if (header_.session.is_set()) return {.cause = Cause::kDone};
-  // The queue counts a task as done if a transaction or a plain deletion removes its key.
-  if (header_.kind != CommandKind::kInternal) return {.cause = Cause::kDone, .by = author()};
-  // The leader deletes a task for no other reason.
-  if (header_.term != Term())
-    return {.cause = Cause::kCancelled, .by = author(), .detail = "it had not started in time"};
-  const std::optional<std::string> origin = name_before_death(name);
-  return {.cause = origin && dead_tasks_retried_now_.contains(*origin) ? Cause::kRetried : Cause::kCancelled,
-          .by = author()};
+  UNREACHABLE();
 }
 
-std::optional<std::string> Recorder::error_written_now(ByteView queue, ByteView task) const {
+std::string Recorder::last_error_of(ByteView queue, ByteView task) const {
   const keyspace::Record* const found = keyspace_->system_record(coordination::task_record_key(queue, task));
   coordination::TaskRecord record;
-  if (found == nullptr || found->last_write_index.value() != last_index() || !decode(found->value, record) ||
-      record.is_postponed) {
-    return std::nullopt;
-  }
-  return std::move(record.error);
+  return found != nullptr && decode(found->value, record) ? std::move(record.error) : "";
 }
 
 // All revisions are dated, because a put may be a task of a queue that is declared only later.
@@ -801,11 +823,13 @@ std::optional<Instant> Recorder::ready_since(const Version& task) {
   return stamp_.now - earlier_revisions_.age_of(stamp_.now, Revision(task.mod));
 }
 
-void Recorder::count(ByteView task, Cause cause, std::optional<Duration> ran) {
+void Recorder::count(ByteView task, const Ending& ending, std::optional<Duration> ran) {
   const Queue* const queue = stamp_.is_leaders ? find_queue(name_of(task)) : nullptr;
   if (queue == nullptr) return;
   QueueMetrics::Counters& counters = *queue->counters;
+  const Cause cause = ending.cause;
   if (cause == Cause::kDone) ++counters.done;
+  if (ending.has_lost_result) ++counters.dropped_results;
   if (cause == Cause::kDead) ++counters.dead;
   if (cause == Cause::kFailed || cause == Cause::kDead || cause == Cause::kExpired || cause == Cause::kKilled) {
     ++counters.failed;
@@ -830,7 +854,7 @@ void Recorder::write_schedule_event(const ScheduleEvent& event) {
 
 void Recorder::on_task_record(const Record& task) {
   // A run that the leader drops is recorded as skipped.
-  if (task.cause == Cause::kCancelled && header_.term != Term()) return;
+  if (task.cause == Cause::kCancelled && header_.term != Term() && task.is_event()) return;
   if (const auto event = event_of_run(keyspace::KeyspaceView(*keyspace_), task)) write_schedule_event(*event);
 }
 

@@ -15,6 +15,7 @@
 
 #include "base/time.h"
 #include "coordination/common/revision_times.h"
+#include "coordination/work/task_endings.h"
 #include "keyspace/keyspace.h"
 #include "timeline/batch.h"
 #include "timeline/cluster_events.h"
@@ -110,6 +111,7 @@ class Recorder {
     Cause cause = Cause::kUnknown;
     std::string by;
     std::string detail;
+    bool has_lost_result = false;
   };
   using Version = keyspace::Version;
 
@@ -164,12 +166,13 @@ class Recorder {
   void write_task_event(Record event);
   [[nodiscard]] std::optional<std::string> name_before_death(ByteView key) const;
   [[nodiscard]] bool is_operators_call() const;
-  [[nodiscard]] Ending ending_of_attempt(const Grant& grant);
-  [[nodiscard]] Ending ending_of_task(ByteView name);
-  [[nodiscard]] std::optional<std::string> error_written_now(ByteView queue, ByteView task) const;
+  [[nodiscard]] Ending ending_of_attempt(const Grant& grant, const Version& deletion);
+  // Adds the author and the detail that the history shows.
+  [[nodiscard]] Ending describe_ending(coordination::Ending ending, ByteView name) const;
+  [[nodiscard]] std::string last_error_of(ByteView queue, ByteView task) const;
   [[nodiscard]] std::optional<Instant> ready_since(const Version& task);
   void note_revision(int64_t revision);
-  void count(ByteView task, Cause cause, std::optional<Duration> ran);
+  void count(ByteView task, const Ending& ending, std::optional<Duration> ran);
 
   // ---- Schedules ----
   void write_schedule_event(const ScheduleEvent& event);
@@ -196,7 +199,7 @@ class Recorder {
   ObjectTable<Line> lines_;
   std::vector<Line*> touched_lines_;
   std::unordered_map<std::string, std::optional<Instant>> candidates_since_;  // by the key of the candidate's record
-  std::unordered_map<const keyspace::Key*, Ending> broken_claims_;            // those whose lease is no longer renewed
+  std::unordered_map<const keyspace::Key*, Ending> broken_claims_;            // also the tasks that are stopping
   ObjectTable<Client> clients_;                                               // by session
   const Client etcd_client_;
   RecordEvents record_events_;

@@ -37,8 +37,9 @@ REASON_LITERAL = re.compile(
     r"(?:\b(?:Rejected|NotApplied|NotAcquired|Unknown|UnknownOutcome|Lost)(?:Exception)?\(\s*"
     r"|\b(?:newError\(\w+, |Refusal\{|(?:stop|lose|lost|call_off|callOff)\((?:\(\*Grant\)\.\w+, )?)"
     r"|\b[rR]eason(?:\(\w*\))?(?: [!=]?= |: |\.equals\())" + CAPITALS)
-# These are no errors. They say why a stream ends (session.proto), and why a pool's item has no owner (pool.proto).
-OTHER_REASONS = {"MOVED", "NO_WORKERS"}
+# These are no errors. They say why a stream ends (session.proto), why a pool's item has no owner (pool.proto), and why
+# a task waits (queue.proto).
+OTHER_REASONS = {"MOVED", "NO_WORKERS", "RESULTS_FULL"}
 
 
 def without_comments(text: str, suffix: str) -> str:

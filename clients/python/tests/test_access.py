@@ -5,6 +5,7 @@ import conclave
 
 def test_workers_go_on_when_access_control_is_enabled(site):
     site.create_pool("p")
+    site.ask("queue/create", name="q", settings={"open": True})
     site.ask("/v3/kv/put", key="cC8x")  # p/1
     started, done = [], []
 

@@ -26,7 +26,8 @@ def test_addresses_that_cannot_lead_to_a_member_are_left_out():
 
 
 def test_each_learned_address_comes_after_all_given_ones():
-    with mock.patch("random.SystemRandom.randrange", return_value=0):
+    with mock.patch("random.SystemRandom.randrange", return_value=0), \
+            mock.patch("random.SystemRandom.sample", side_effect=lambda endpoints, _: list(endpoints)):
         cluster = Cluster(read_options("a,b", {}))
     cluster._members._cluster, cluster._members._listed = ClusterName(1, 2), [Endpoint(host, 2379) for host in "axy"]
     failover = cluster._failover

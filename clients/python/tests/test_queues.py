@@ -141,7 +141,7 @@ def test_a_guard_refuses_an_enqueue(site, client):
 
 
 @pytest.mark.parametrize(("error", "state", "attempts"), [(conclave.RetryAfter(3600, "busy"), "LATER", 1),
-                                                          (conclave.DoNotRetry("no such address"), "DEAD", 0),
+                                                          (conclave.DoNotRetry("no such address"), "DEAD", 1),
                                                           (conclave.NotApplied("NO_QUORUM", "no leader"), None, 0)])
 def test_a_function_says_what_becomes_of_its_task(client, error, state, attempts):
     def function(_):

@@ -24,7 +24,8 @@ void AttachmentCheck::on_step(const QueueHistory::Step& step) {
       const std::optional<Name> name = QueueHistory::task_of_record(kind, change.key);
       if (name && !change.is_put) records_.erase(change.key);
       // The leader rewrites a timer to start it.
-      if (name && change.is_put && (step.author != QueueHistory::Author::kLeader || !records_.contains(change.key)))
+      const bool is_rewrite = step.author == QueueHistory::Author::kLeader && records_.contains(change.key);
+      if (name && change.is_put && (!is_rewrite || step.deleted.contains(*name)))
         records_[change.key] = {.name = *name, .written_at = step.command.now};
     }
   }

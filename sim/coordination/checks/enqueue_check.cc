@@ -57,7 +57,8 @@ void EnqueueCheck::check_enqueue(const Step& step) {
     put_by_request_[{static_cast<int64_t>(step.command.header.session.value()), step.command.header.sequence}].insert(
         name);
     UniqueName& unique = unique_names_[name];
-    if (may_skip && put->second) history_.report(name, "was enqueued again while it is there");
+    if (may_skip && put->second && !put->second->is_stopping)
+      history_.report(name, "was enqueued again while it is there");
     if (may_skip && !unbounded_clock_drift_ && unique.gone_at != kNever &&
         step.command.now < unique.gone_at + unique.least) {
       history_.report(name,

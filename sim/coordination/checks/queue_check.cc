@@ -13,6 +13,9 @@ void QueueCheck::on_step(const Step& step) {
     // An operator's kill uses the expiry command, but without a term.
     if (!is_lost || step.author != QueueHistory::Author::kLeader) revoked_leases_.insert(lease);
   }
+  for (const Name& name : step.stopped) {
+    if (!cancelled_tasks_.contains(name)) history_.report(name, "was stopped without being cancelled");
+  }
   for (const auto& [name, task] : step.deleted) check_deletion(step, name, task);
   for (const auto& [name, owner] : step.released) check_release(step, name, owner);
   for (const auto& [name, owner] : step.assigned) check_assignment(step, name, owner);
@@ -26,6 +29,7 @@ void QueueCheck::check_assignment(const Step& step, const Name& name, const Queu
   if (step.author != QueueHistory::Author::kLeader) complain("but not by a leader");
   const auto task = history_.tasks().find(name);
   if (task == history_.tasks().end()) return complain("and there is no such task");
+  if (task->second.is_stopping) complain("although it was cancelled");
   const auto consumer = history_.consumers().find(owner.lease);
   if (consumer == history_.consumers().end() || std::ranges::count(consumer->second.queues, name.first) == 0) {
     return complain("which does not consume that queue");
@@ -50,6 +54,9 @@ void QueueCheck::check_deletion(const Step& step, const Name& name, const QueueH
     if (step.command.header.kind == keyspace::CommandKind::kTxn) ++done_by_transaction_count_;
   } else if (token != 0 && step.request->has_done()) {
     ++done_count_;
+  } else if (step.author == QueueHistory::Author::kLeader && task.is_stopping) {
+    if (history_.owners().contains(name) || step.released.contains(name))
+      history_.report(name, "was cancelled, and has lost its place before its worker stopped");
   } else if (step.author != QueueHistory::Author::kOperator || !was_deletion_requested(step, name)) {
     history_.report(name, "was deleted without being completed");
   }

@@ -7,6 +7,7 @@
 
 #include "sim/coordination/checks/attachment_check.h"
 #include "sim/coordination/checks/blame_check.h"
+#include "sim/coordination/checks/ending_check.h"
 #include "sim/coordination/checks/enqueue_check.h"
 #include "sim/coordination/checks/queue_check.h"
 #include "sim/coordination/checks/queue_history.h"
@@ -29,13 +30,15 @@ struct QueueChecks {
                   limits.on_step(step);
                   enqueues.on_step(step);
                   attachments.on_step(step);
+                  endings.on_step(step);
                 }),
         ownership(history, options.unbounded_clock_drift),
         blame(history, options.unbounded_clock_drift),
         delays(history, blame, options.unbounded_clock_drift),
         limits(history, blame, delays, options.unbounded_clock_drift),
         enqueues(history, options.unbounded_clock_drift),
-        attachments(history) {}
+        attachments(history),
+        endings(history) {}
 
   void note_response(int64_t session, const v1::SessionResponse& response) {
     if (response.has_items()) blame.note_items(response.items());
@@ -58,6 +61,8 @@ struct QueueChecks {
     counts["tasks lost without blame"] = blame.innocent_loss_count();
     counts["tasks not enqueued again"] = enqueues.skipped_count();
     counts["results read"] = attachments.read_result_count();
+    counts["deaths reported"] = endings.reported_death_count();
+    counts["cancelled tasks that kept their place"] = endings.stop_count();
     counts["delays converted after an upgrade"] = delays.converted_count();
   }
 
@@ -68,6 +73,7 @@ struct QueueChecks {
   QueueLimitsCheck limits;
   EnqueueCheck enqueues;
   AttachmentCheck attachments;
+  EndingCheck endings;
 };
 
 }  // namespace conclave::sim

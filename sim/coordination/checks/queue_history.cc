@@ -98,6 +98,12 @@ void QueueHistory::on_owner_key_event(int64_t revision, const Name& name, const 
     if (before) step_.released[name] = before.mapped();
     return;
   }
+  if (before && step_.author == Author::kOperator && before.mapped().lease == event.lease && step_.put.contains(name)) {
+    owners_[name] = before.mapped();
+    tasks_[name].is_stopping = true;
+    step_.stopped.insert(name);
+    return;
+  }
   if (before) report(name, "already has an owner, but was assigned again");
   owners_[name] = step_.assigned[name] = {.token = revision,
                                           .lease = event.lease,

@@ -25,6 +25,7 @@ class QueueHistory final : public NodeCheck::Observer {
     int64_t create_revision = 0;
     int64_t mod_revision = 0;
     LogIndex put_at;
+    bool is_stopping = false;  // it was cancelled while it ran, and waits for its worker to stop
   };
   struct Owner {
     int64_t token = 0;
@@ -43,6 +44,7 @@ class QueueHistory final : public NodeCheck::Observer {
     std::map<Name, Task> deleted;
     std::map<Name, Owner> assigned;
     std::map<Name, Owner> released;
+    std::set<Name> stopped;                // cancelled under their owner, which also counts as a put
     std::map<LeaseId, bool> ended_leases;  // true if the lease expired or was killed
 
     // Returns the token under which the request reports on the task or gives it back, or zero.

@@ -114,8 +114,8 @@ void QueueLimitsCheck::update_lines(const QueueHistory::Step& step) {
     const auto owner = history_.owners().find(name);
     const bool is_running = owner != history_.owners().end();
     const bool is_delayed = history_.is_delayed(name);
-    update(ready_since_, name, !is_running && !is_delayed);
-    update(in_line_since_, name, !is_delayed || delays_.waits_for_retry(name));
+    update(ready_since_, name, !task.is_stopping && !is_running && !is_delayed);
+    update(in_line_since_, name, !task.is_stopping && (!is_delayed || delays_.waits_for_retry(name)));
   }
 }
 
@@ -141,6 +141,10 @@ std::string QueueLimitsCheck::describe_pending_assignment() const {
       if (may_be_last && may_pass_over(lease, name)) continue;
       return fmt::format("{} of {} waits, and session {:x} has room", name.second, name.first, lease.value());
     }
+  }
+  for (const auto& [name, task] : history_.tasks()) {
+    if (task.is_stopping && !history_.owners().contains(name))
+      return fmt::format("{} of {} was cancelled and has stopped, but is still there", name.second, name.first);
   }
   for (const auto& [name, owner] : history_.owners()) {
     const auto task = history_.tasks().find(name);

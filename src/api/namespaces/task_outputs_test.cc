@@ -70,7 +70,28 @@ class TaskOutputsTest : public testing::NamespacesFixture {
     }
     return kinds;
   }
-  int64_t output_bytes() { return cluster_.keyspace(server_id_).tables().output_bytes(); }
+  int64_t result_bytes() { return cluster_.keyspace(server_id_).tables().task_outputs().total().results; }
+  v1::TasksTaken take_up_to(int count, const std::string& queue = "a/q") {
+    const std::string request = fmt::format("take {{ queues: '{}' count: {} up_to_ms: 300 }}", queue, count);
+    const auto taken = call("ann", path_of("Take"), operation(kSession, request));
+    for (int i = 0; i < 20 && taken->outcome() == "open"; ++i) cluster_.advance(100ms);
+    return taken->ok() ? taken->answer<v1::TasksTaken>() : v1::TasksTaken();
+  }
+  v1::QueueDescription description() {
+    return call("ann", path_of("Describe"), "name: 'a/q' with_history: true")->answer<v1::QueueDescription>();
+  }
+  uint32_t charted_attempts() {
+    const v1::QueueDescription queue = description();
+    uint32_t sum = 0;
+    for (const v1::AttemptCounts& minute : queue.history()) sum += minute.done() + minute.failed();
+    return sum;
+  }
+  void compact() {
+    call_expecting_ok("root", kPut, put_of("later"));
+    call_expecting_ok("root", "/etcdserverpb.KV/Compact",
+                      fmt::format("revision: {}", cluster_.keyspace(server_id_).revision()));
+    cluster_.advance(2s);
+  }
 
   static constexpr int64_t kSession = 5;
   static constexpr const char* kHeader = "headers { name: 'traceparent' value: '00-1' }";
@@ -94,7 +115,7 @@ TEST_F(TaskOutputsTest, AWaitingCallerGetsTheResultAtOnceAndItExpires) {
   cluster_.advance(3s);
   EXPECT_TRUE(outcome_of("t").contains("NO_TASK"));
   EXPECT_EQ(records(), "");
-  EXPECT_EQ(output_bytes(), 0);
+  EXPECT_EQ(result_bytes(), 0);
 }
 
 TEST_F(TaskOutputsTest, AQueueWithoutTheSettingSaysSoAtOnce) {
@@ -157,7 +178,7 @@ TEST_F(TaskOutputsTest, HeadersAndTheLastStackTraceFollowATask) {
   EXPECT_EQ(dead.state(), v1::DEAD);
   EXPECT_EQ(dead.stack_trace(), std::string(4095, 'x'));
   EXPECT_EQ(dead.headers_size(), 1);
-  EXPECT_EQ(records(), "headers/trace/");
+  EXPECT_EQ(records(), "headers/timer/result/trace/");
 
   EXPECT_EQ(ask("Retry", "queue: 'a/q'"), "OK");
   EXPECT_EQ(take().headers(0).ShortDebugString(), R"(name: "traceparent" value: "00-1")");
@@ -199,60 +220,153 @@ TEST_F(TaskOutputsTest, AMonitorSeesNoneOfThem) {
   }
 }
 
-TEST_F(TaskOutputsTest, TheyTakeAQuarterOfTheQuotaAndCallersAreTold) {
-  limit_ann("stored_bytes: 40000");
+TEST_F(TaskOutputsTest, ADeathIsNotReportedOnceTheNameHasSucceeded) {
   keep_results();
-  std::vector<std::string> outcomes;
-  for (int i = 0; i < 20; ++i) {
-    const std::string task = fmt::format("t{}", i);
-    ASSERT_EQ(enqueue(task), "OK");
-    finish(std::string(1000, 'x'));
-    outcomes.push_back(outcome_of(task));
-  }
-  EXPECT_EQ(std::ranges::count(outcomes, std::string(1000, 'x')), 6);
-  EXPECT_EQ(std::ranges::count(outcomes, "RESULT_DROPPED"), 14);
-  EXPECT_LE(output_bytes(), 10'000);
-  enqueue("fails");
-  fail_next("stack_trace: 'here'");
-  EXPECT_TRUE(described("fails").stack_trace_dropped());
+  enqueue("t");
+  fail_next("do_not_retry: true");
+  enqueue("t");
+  finish("42");
+  cluster_.advance(62s);
+  compact();
+  EXPECT_TRUE(outcome_of("t").contains("NO_TASK"));
+  EXPECT_EQ(ask("Retry", "queue: 'a/q'"), "OK");
+  EXPECT_EQ(description().dead(), 1);
+  EXPECT_EQ(ask("Retry", "queue: 'a/q' task: 't'"), "OK");
+  EXPECT_EQ(outcome_of("t"), "WAITING");
 }
 
-TEST_F(TaskOutputsTest, ThoseInFlightCount) {
-  limit_ann("stored_bytes: 200000");
+TEST_F(TaskOutputsTest, ADeathIsReportedAfterItsDeadLetterWasHandled) {
+  keep_results("attempts: 2");
+  enqueue("t");
+  fail_next("error: 'first' retry_after_ms: 0");
+  fail_next("error: 'last'");
+  EXPECT_EQ(described("t").attempts(), 2U);
+  const v1::TasksTaken letter = take_up_to(1, "a/q.dead");
+  ASSERT_EQ(letter.tasks_size(), 1);
+  EXPECT_EQ(letter.tasks(0).task().attempts(), 0U);
+  ASSERT_EQ(
+      operate("Done", fmt::format("done {{ queue: 'a/q.dead' task: 't' token: {} }}", letter.tasks(0).task().token())),
+      "OK");
+  compact();
+  EXPECT_EQ(described("t").ShortDebugString(), R"(task: "t" state: DEAD attempts: 2 error: "last")");
+}
+
+TEST_F(TaskOutputsTest, ACancelledTaskKeepsItsPlaceUntilItsWorkerHasStopped) {
+  keep_results("running_per_key_max: 1");
+  for (const char* const task : {"k:1", "k:2", "k:3"}) enqueue(task);
+  const v1::OwnedItem first = take();
+  EXPECT_EQ(ask("Cancel", "queue: 'a/q' task: 'k:1'"), "OK");
+  EXPECT_TRUE(described("k:1").stopping());
+  EXPECT_TRUE(outcome_of("k:1").contains("NO_TASK"));
+  (void)take_up_to(2);
+  cluster_.advance(1s);
+  EXPECT_EQ(description().waiting(), 2);
+  EXPECT_EQ(operate("Done", report("done", first, "result: 'late'")), "OK");
+  cluster_.advance(1s);
+  EXPECT_TRUE(outcome_of("k:1").contains("NO_TASK"));
+  EXPECT_EQ(take().item(), "k:2");
+
+  // This worker hangs.
+  for (int i = 0; i < 2; ++i) EXPECT_EQ(ask("Cancel", "queue: 'a/q' task: 'k:2'"), "OK");
+  EXPECT_EQ(take().item(), "k:3");
+  EXPECT_EQ(charted_attempts(), 0U);
+}
+
+TEST_F(TaskOutputsTest, ATaskThatIsEnqueuedWhileItsNamesakeStopsIsRun) {
+  keep_results("running_max: 1 unique_for_ms: 60000");
+  enqueue("t");
+  const v1::OwnedItem first = take();
+  EXPECT_EQ(ask("Cancel", "queue: 'a/q' task: 't'"), "OK");
+  enqueue("t");
+  EXPECT_EQ(operate("Done", report("done", first, "result: 'late'")), "OK");
+  finish("second");
+  EXPECT_EQ(outcome_of("t"), "second");
+}
+
+TEST_F(TaskOutputsTest, TasksWaitForRoomUntilKeepResultIsLowered) {
+  limit_ann("stored_bytes: 400000");
   keep_results();
   for (int i = 0; i < 30; ++i) enqueue(fmt::format("t{}", i));
-  const auto taken =
-      call("ann", path_of("Take"), operation(kSession, "take { queues: 'a/q' count: 30 }"))->answer<v1::TasksTaken>();
-  ASSERT_EQ(taken.tasks_size(), 30);
-  std::vector<std::unique_ptr<testing::FakeCall>> reports;
-  for (const v1::TakenTask& each : taken.tasks()) {
-    const std::string done = report("done", each.task(), "result: '" + std::string(10'000, 'x') + "'");
-    reports.push_back(send("ann", path_of("Done"), operation(kSession, done)));
+  const std::string result(10'000, 'x');
+  std::vector<std::string> done;
+  for (v1::TasksTaken taken = take_up_to(30); taken.tasks_size() > 0; taken = take_up_to(30)) {
+    for (const v1::TakenTask& each : taken.tasks()) {
+      ASSERT_EQ(operate("Done", report("done", each.task(), "result: '" + result + "'")), "OK");
+      done.push_back(each.task().item());
+    }
   }
+  EXPECT_EQ(done.size(), 9U);
+  for (const std::string& task : done) EXPECT_EQ(outcome_of(task), result);
+  EXPECT_LE(result_bytes(), 100'000);
+  EXPECT_EQ(description().result_bytes(), result_bytes());
+
+  // A smaller queue of the same team still runs.
+  ASSERT_EQ(ask("Create", "name: 'a/small' settings { keep_result_ms: 60000 }"), "OK");
+  operate("Enqueue", "enqueue { queue: 'a/small' task: 't' }");
+  EXPECT_EQ(take_up_to(1, "a/small").tasks_size(), 1);
+
+  cluster_.advance(10s);
+  ASSERT_EQ(ask("Update", "name: 'a/q' settings { keep_result_ms: 5000 }"), "OK");
   cluster_.advance(1s);
-  EXPECT_TRUE(std::ranges::all_of(reports, &testing::FakeCall::ok));
-  EXPECT_GT(output_bytes(), 10'000);
-  EXPECT_LE(output_bytes(), 50'000);
+  EXPECT_EQ(result_bytes(), 0);
+  EXPECT_EQ(take_up_to(2).tasks_size(), 1);
 }
 
-TEST_F(TaskOutputsTest, TheyStopAtTheWarningLevel) {
+TEST_F(TaskOutputsTest, TasksThatAreCancelledBeforeTheyStartTakeNoRoom) {
+  keep_results();
+  enqueue("t");
+  EXPECT_EQ(ask("Cancel", "queue: 'a/q' task: 't'"), "OK");
+  EXPECT_EQ(result_bytes(), 0);
+}
+
+TEST_F(TaskOutputsTest, ABacklogThatFillsTheClusterRunsAndKeepsItsResults) {
+  call_expecting_ok("root", "/conclave.v1.Cluster/ChangeSettings", "settings { quota_bytes: 1048576 }");
+  keep_results();
+  for (int i = 0; i < 10; ++i) {
+    enqueue(fmt::format("early{}", i));
+    finish(std::string(15'000, 'x'));
+  }
+  const auto put_large = [this](int number) {
+    return operate("Enqueue", fmt::format("enqueue {{ queue: 'a/q' task: 't{}' payload: '{}' }}", number,
+                                          std::string(20'000, 'x')));
+  };
+  // The first round stops just short of the quota, and the second raises the alarm.
+  for (const int most : {43, 100}) {
+    int count = 0;
+    while (count < most && put_large(count) == "OK") ++count;
+    EXPECT_EQ(count == most, most == 43) << count;
+    cluster_.advance(2s);
+    for (int i = 0; i < count; ++i) {
+      const v1::TasksTaken taken = take_up_to(1);
+      ASSERT_EQ(taken.tasks_size(), 1) << i;
+      ASSERT_EQ(operate("Done", report("done", taken.tasks(0).task(), "result: '42'")), "OK");
+      EXPECT_EQ(outcome_of(taken.tasks(0).task().item()), "42");
+    }
+  }
+}
+
+TEST_F(TaskOutputsTest, ANamespaceThatDataHasFilledKeepsItsResultsAndDropsStackTraces) {
   limit_ann("stored_bytes: 100000");
   keep_results();
   call_expecting_ok("ann", kPut, put_of("a/data", 80'000));
   enqueue("t");
   finish("42");
-  EXPECT_EQ(outcome_of("t"), "RESULT_DROPPED");
-  EXPECT_EQ(output_bytes(), 0);
+  EXPECT_EQ(outcome_of("t"), "42");
+  enqueue("fails");
+  fail_next("stack_trace: 'here'");
+  EXPECT_TRUE(described("fails").stack_trace_dropped());
 }
 
-TEST_F(TaskOutputsTest, TheyPayTheWriteRateAndLeaveNoDebt) {
+TEST_F(TaskOutputsTest, TheWriteRateDelaysStartsAndNoOtherWrite) {
   keep_results();
   for (const char* const task : {"t1", "t2"}) enqueue(task);
-  limit_ann("written_bytes_per_second: 20000");
-  for (int i = 0; i < 2; ++i) finish(std::string(15'000, 'x'));
-  EXPECT_EQ(outcome_of("t1").size(), 15'000U);
-  EXPECT_EQ(outcome_of("t2"), "RESULT_DROPPED");
+  limit_ann("written_bytes_per_second: 10000");
+  finish(std::string(16'000, 'x'));
+  EXPECT_EQ(take_up_to(1).tasks_size(), 0);
   call_expecting_ok("ann", kPut, put_of("a/x"));
+  cluster_.advance(2s);
+  finish(std::string(16'000, 'x'));
+  for (const char* const task : {"t1", "t2"}) EXPECT_EQ(outcome_of(task).size(), 16'000U);
 }
 
 TEST_F(TaskOutputsTest, AMoveCarriesThem) {

@@ -139,7 +139,8 @@ TEST_F(DeclarationsTest, ItTravelsWithTheFactsOfItsQueue) {
   call_expecting_ok("", "/conclave.v1.Moves/Import",
                     fmt::format("fence {{ key: 'fence' mod_revision: {} }} facts {{ {} }}",
                                 cluster_.keyspace(server_id_).revision(), page.facts(0).ShortDebugString()));
-  EXPECT_EQ(declare("attempts: 3"), "{attempts:3,open:false}");
+  EXPECT_EQ(declare("attempts: 3"), "{attempts:3}");
+  EXPECT_FALSE(call("", "/conclave.v1.Queues/Describe", "name: 'a/x'")->answer<v1::QueueDescription>().is_open());
 }
 
 TEST_F(DeclarationsTest, APostponedTaskThatIsImportedIsNotRetrying) {

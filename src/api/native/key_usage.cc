@@ -30,6 +30,7 @@ class KeyUsageCall final : public coordination::InspectionCall {
     read();
   }
   bool run_step(uint32_t& units) override {
+    if (!std::exchange(has_begun_, true)) find_outputs();
     while (units > 0 && next_key_) {
       spend_budget(units, kUsageKeysPerStep);
       next_key_ = view().scan({.begin = *next_key_, .kind = keyspace::KeyRange::Kind::kFrom}, kUsageKeysPerStep,
@@ -37,18 +38,32 @@ class KeyUsageCall final : public coordination::InspectionCall {
     }
     if (next_key_) return false;
     finish_part();
+    while (!outputs_.empty()) {
+      part_.set_prefix(outputs_.begin()->first);
+      finish_part();
+    }
     for (auto& [bytes, part] : largest_) *usage_.add_largest() = std::move(part);
     answer(usage_.SerializeAsString());
     return true;
   }
 
  private:
+  [[nodiscard]] ByteView part_of(ByteView key) const {
+    // A slash at the very beginning ends no part, or all keys of Kubernetes would be in "/".
+    const size_t slash = key.find('/', request_.prefix().size() + 1);
+    return key.substr(0, slash == ByteView::npos ? slash : slash + 1).substr(0, kUsagePartBytesMax);
+  }
+  // Results and stack traces count where the tasks of their queue do.
+  void find_outputs() {
+    for (const auto& [queue, bytes] : host().keyspace().tables().task_outputs().by_queue()) {
+      const std::string tasks = queue + '/';
+      if (tasks.starts_with(request_.prefix())) outputs_[std::string(part_of(tasks))].add(bytes);
+    }
+  }
   // Returns false at the first key without the prefix.
   [[nodiscard]] bool add(const keyspace::KeyValue& key) {
     if (!key.key.starts_with(request_.prefix())) return false;
-    // A slash at the very beginning ends no part, or all keys of Kubernetes would be in "/".
-    const size_t slash = key.key.find('/', request_.prefix().size() + 1);
-    const ByteView part = key.key.substr(0, slash == ByteView::npos ? slash : slash + 1).substr(0, kUsagePartBytesMax);
+    const ByteView part = part_of(key.key);
     if (part != part_.prefix()) {
       finish_part();
       part_.set_prefix(std::string(part));
@@ -59,7 +74,14 @@ class KeyUsageCall final : public coordination::InspectionCall {
     return true;
   }
   void finish_part() {
-    if (part_.keys() == 0) return;
+    if (const auto outputs = outputs_.extract(part_.prefix())) {
+      part_.set_result_bytes(outputs.mapped().results);
+      part_.set_stack_trace_bytes(outputs.mapped().stack_traces);
+      part_.set_bytes(part_.bytes() + part_.result_bytes() + part_.stack_trace_bytes());
+    }
+    if (part_.bytes() == 0) return;
+    usage_.set_result_bytes(usage_.result_bytes() + part_.result_bytes());
+    usage_.set_stack_trace_bytes(usage_.stack_trace_bytes() + part_.stack_trace_bytes());
     usage_.set_keys(usage_.keys() + part_.keys());
     usage_.set_bytes(usage_.bytes() + part_.bytes());
     const bool is_full = largest_.size() == (request_.count() == 0 ? kDefaultUsageParts : request_.count());
@@ -72,6 +94,8 @@ class KeyUsageCall final : public coordination::InspectionCall {
 
   v1::GetKeyUsage request_;
   std::optional<std::string> next_key_;
+  bool has_begun_ = false;
+  std::map<std::string, keyspace::OutputBytes> outputs_;  // of the parts that are not finished
   v1::PrefixUsage part_;
   std::multimap<int64_t, v1::PrefixUsage, std::greater<>> largest_;
   v1::KeyUsage usage_;

@@ -184,7 +184,7 @@ void SessionsHost::write_checked(StreamId stream, coordination::BackendRequestId
   Gate::Admission admission = context_.gate().admit(
       context_.keyspace(), check, {.kind = header.kind, .canonical = body, .quota_class = quota_class});
   Charge unused;
-  outputs_.add_growth_to(admission ? admission->charge() : unused);
+  stack_traces_.add_growth_to(admission ? admission->charge() : unused);
   propose(request_id, admission, header, body);
 }
 
@@ -207,10 +207,16 @@ void SessionsHost::keep_alive(coordination::BackendRequestId request_id, std::ve
 }
 
 bool SessionsHost::is_quota_full(ByteView queue) const {
+  return cluster_quota().is_full || is_namespace_full(context_.keyspace(), context_.accounts(), queue);
+}
+
+coordination::ClusterQuota SessionsHost::cluster_quota() const {
+  const auto quota = static_cast<int64_t>(std::min<uint64_t>(context_.alarms().quota_bytes(), INT64_MAX));
+  const auto stored = static_cast<int64_t>(live_bytes(context_.keyspace()));
   // The alarm comes only with the first refused write, so a quota that was lowered shows only in the usage.
-  const uint64_t quota = context_.alarms().quota_bytes();
-  if (quota != 0 && live_bytes(context_.keyspace()) >= quota) return true;
-  return context_.alarms().is_full() || is_namespace_full(context_.keyspace(), context_.accounts(), queue);
+  return {.quota_bytes = quota,
+          .stored_bytes = stored,
+          .is_full = context_.alarms().is_full() || (quota != 0 && stored >= quota)};
 }
 
 bool SessionsHost::has_room_below(ByteView name, size_t bytes) const {
@@ -219,15 +225,20 @@ bool SessionsHost::has_room_below(ByteView name, size_t bytes) const {
 }
 
 // The last room on the disks and in memory belongs to the reports themselves.
-bool SessionsHost::has_room_for_output(const coordination::TaskName& task, size_t bytes) const {
-  if (context_.gate().memory_pressure() != MemoryPressure::kNone) return false;
-  if (bytes > 0 && context_.replica().takes_only_releases()) return false;
-  return outputs_.has_room(context_.keyspace(),
-                           {.queue = task.queue, .name_bytes = task.task.size(), .value_bytes = bytes});
+bool SessionsHost::is_out_of_room() const {
+  return context_.gate().memory_pressure() != MemoryPressure::kNone || context_.replica().takes_only_releases();
 }
 
-void SessionsHost::charge_output(const coordination::TaskName& task, size_t bytes) {
-  outputs_.charge(context_.keyspace(), {.queue = task.queue, .name_bytes = task.task.size(), .value_bytes = bytes});
+bool SessionsHost::admit_stack_trace(const coordination::TaskName& task, size_t bytes) {
+  return !is_out_of_room() && !cluster_quota().is_full &&
+         stack_traces_.admit(context_.keyspace(),
+                             {.queue = task.queue, .name_bytes = task.task.size(), .text_bytes = bytes});
+}
+
+bool SessionsHost::is_up_to_date(Instant now) const {
+  // It exceeds a failover, and is little beside the minute by which attempts are counted.
+  constexpr Duration kLagMax = std::chrono::seconds(10);
+  return !context_.ages().is_catching_up() && context_.replica().lag(now) <= kLagMax;
 }
 
 bool SessionsHost::may_queue_claim(StreamId stream, SessionId session, ByteView name) {

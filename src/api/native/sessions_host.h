@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "api/admission/output_budget.h"
+#include "api/admission/stack_trace_budget.h"
 #include "api/call/call.h"
 #include "api/call/context.h"
 #include "api/native/awaited_keys.h"
@@ -76,8 +76,10 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   [[nodiscard]] bool is_stopping() const override { return context_.replica().is_shutting_down(); }
   [[nodiscard]] bool is_quota_full(ByteView queue) const override;
   [[nodiscard]] bool has_room_below(ByteView name, size_t bytes) const override;
-  [[nodiscard]] bool has_room_for_output(const coordination::TaskName& task, size_t bytes) const override;
-  void charge_output(const coordination::TaskName& task, size_t bytes) override;
+  [[nodiscard]] coordination::ClusterQuota cluster_quota() const override;
+  [[nodiscard]] bool is_out_of_room() const override;
+  [[nodiscard]] bool admit_stack_trace(const coordination::TaskName& task, size_t bytes) override;
+  [[nodiscard]] bool is_up_to_date(Instant now) const override;
   [[nodiscard]] bool may_queue_claim(StreamId stream, SessionId session, ByteView name) override;
   [[nodiscard]] int64_t wall_milliseconds() const override { return context_.wall_milliseconds(); }
   [[nodiscard]] bool is_near_majority(Instant now, int64_t wall_ms) const override {
@@ -120,7 +122,7 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
 
   Context& context_;
   SessionAdoptions adoptions_{context_};
-  OutputBudget outputs_{context_.alarms(), context_.accounts()};
+  StackTraceBudget stack_traces_{context_.alarms(), context_.accounts()};
   AwaitedKeys awaited_keys_;
   std::map<std::string, size_t> new_queues_;
   coordination::Coordinator coordinator_;

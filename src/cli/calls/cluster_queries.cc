@@ -313,6 +313,7 @@ Row task_row(const v1::TaskDescription& task) {
   const bool is_running = task.state() == v1::RUNNING;
   Field state = text_field("state", is_running ? "running" : task.state() == v1::LATER ? "later" : "waiting");
   if (task.retrying()) state.text = "retrying";
+  if (task.stopping()) state.text = "stopping";
   return {text_field("task", task.task()),
           std::move(state),
           text_field("worker", task.worker()),

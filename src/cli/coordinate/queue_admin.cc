@@ -175,8 +175,7 @@ Outcome<> run_retry(const Arguments& arguments, client::Client& client) {
     fmt::print("no dead task has that error; --all also retries the tasks that wait for their next attempt\n");
   if (retried.skipped > 0) {
     fmt::print(
-        "skipped {}: held by a worker of '{}.dead', or the queue has a task of the same name, or a unique one was just "
-        "done\n",
+        "skipped {}: held by a worker of '{}.dead', or the queue has a task of the same name, or has had one since\n",
         format_count(retried.skipped, "dead task"), escape_controls(arguments.queue));
   }
   return {};

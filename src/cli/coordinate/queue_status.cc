@@ -38,6 +38,7 @@ Json task_json(const client::TaskDescription& task) {
                        task.values_hidden ? Json::Member{"error", Json()} : json_bytes("error", task.error),
                        {"due_in_ms", json_number(task.due_in.count())},
                        {"retrying", task.retrying},
+                       {"stopping", task.stopping},
                        {"runs_among_max", json_number(task.runs_among_max)}});
 }
 
@@ -151,6 +152,7 @@ Outcome<> run_status(const Arguments& arguments, client::Client& client) {
 
 std::string state_text(const client::TaskDescription& task) {
   const std::string due_in = format_short_duration(task.due_in.count());
+  if (task.state == "RUNNING" && task.stopping) return fmt::format("cancelled; {} is stopping it", task.worker);
   if (task.state == "RUNNING") {
     return fmt::format("running on {} for {}, with token {}", task.worker, format_short_duration(task.runs_for.count()),
                        task.token);
@@ -170,12 +172,12 @@ void add_attachments(const client::TaskDescription& task, Json& fields) {
 }
 
 void print_attachments(const client::TaskDescription& task) {
-  constexpr std::string_view kDropped = "(dropped to protect a quota or a write rate)";
   for (const auto& [name, value] : task.headers)
     fmt::print("header    {}\n", escape_controls(fmt::format("{}={}", name, value)));
-  print_lines("trace     ", task.stack_trace_dropped ? kDropped : task.stack_trace);
+  print_lines("trace     ",
+              task.stack_trace_dropped ? "(dropped to protect a quota or a write rate)" : task.stack_trace);
   std::string_view result = task.result;
-  if (task.result_state == "RESULT_DROPPED") result = kDropped;
+  if (task.result_state == "RESULT_DROPPED") result = "(dropped, because the cluster was out of room)";
   if (task.result_state == "RESULT_TOO_LARGE") result = "(it had more than 16 KiB)";
   print_lines("result    ", result);
 }

@@ -232,7 +232,7 @@ class QueueWorker {
     const auto found = running_.find(key_of(task));
     if (found == running_.end() || found->second.task.token != task.token) return;
     found->second.is_overwritten = true;
-    supervisor_.evict(found->first, "was put again");
+    supervisor_.evict(found->first, "was cancelled or put again");
   }
 
   // The first signal lets the running tasks finish, and a second one kills their commands.

@@ -56,7 +56,7 @@ Row schedule_row(const v1::ScheduleDescription& schedule) {
           text_field("expression", settings.expression()),
           only_in_json(text_field("time_zone", settings.time_zone())),
           text_field("queue", settings.queue()),
-          run_field("last", schedule.last()),
+          run_field("last", schedule.last_run().has_time() ? schedule.last_run().time() : schedule.last()),
           run_field("next", schedule.next().empty() ? v1::ScheduleTime() : schedule.next(0)),
           run_count_field("runs", schedule.runs()),
           run_count_field("skipped", skipped),

@@ -52,9 +52,13 @@ void print_table(const v1::KeyUsage& usage) {
     other_keys -= part.keys();
     other_bytes -= part.bytes();
   }
-  if (other_keys > 0) add("(others)", other_keys, other_bytes);
+  if (other_bytes > 0) add("(others)", other_keys, other_bytes);
   add("(total)", usage.keys(), usage.bytes());
   fmt::print("{}", table.text());
+  if (usage.result_bytes() + usage.stack_trace_bytes() == 0) return;
+  fmt::print("\nThat includes {} of the results of tasks, and {} of their stack traces.\n",
+             describe_size(static_cast<uint64_t>(usage.result_bytes())),
+             describe_size(static_cast<uint64_t>(usage.stack_trace_bytes())));
 }
 
 Outcome<> run(const Arguments& arguments) {
@@ -64,14 +68,19 @@ Outcome<> run(const Arguments& arguments) {
     const Json largest = json_array(usage.largest(), [](const v1::PrefixUsage& part) {
       return Json::object({json_bytes("prefix", part.prefix()),
                            {"keys", json_number(part.keys())},
-                           {"bytes", json_number(part.bytes())}});
+                           {"bytes", json_number(part.bytes())},
+                           {"result_bytes", json_number(part.result_bytes())},
+                           {"stack_trace_bytes", json_number(part.stack_trace_bytes())}});
     });
-    print_json(Json::object(
-        {{"keys", json_number(usage.keys())}, {"bytes", json_number(usage.bytes())}, {"largest", largest}}));
-  } else if (usage.keys() > 0) {
+    print_json(Json::object({{"keys", json_number(usage.keys())},
+                             {"bytes", json_number(usage.bytes())},
+                             {"result_bytes", json_number(usage.result_bytes())},
+                             {"stack_trace_bytes", json_number(usage.stack_trace_bytes())},
+                             {"largest", largest}}));
+  } else if (usage.bytes() > 0) {
     print_table(usage);
   }
-  if (usage.keys() > 0) return {};
+  if (usage.bytes() > 0) return {};
   return failed(kNegativeResult, arguments.json ? "" : fmt::format("no key begins with '{}'", arguments.prefix));
 }
 

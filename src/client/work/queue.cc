@@ -68,7 +68,8 @@ TaskDescription description_of(const v1::TaskDescription& task) {
           .stack_trace_dropped = task.stack_trace_dropped(),
           .result_state = v1::ResultState_Name(task.result_state()),
           .result = task.result(),
-          .retrying = task.retrying()};
+          .retrying = task.retrying(),
+          .stopping = task.stopping()};
 }
 
 QueueDescription description_of(const v1::QueueDescription& queue) {

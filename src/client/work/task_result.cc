@@ -32,7 +32,7 @@ std::expected<std::string, Error> result_in(const v1::TaskDescription& task) {
   if (task.result_state() == v1::RESULT_TOO_LARGE)
     return rejected(reason::kResultTooLarge, "is done, but its result had more than 16 KiB");
   if (task.result_state() == v1::RESULT_DROPPED)
-    return rejected(reason::kResultDropped, "is done, but its result was dropped to protect a quota or a write rate");
+    return rejected(reason::kResultDropped, "is done, but its result was dropped, because the cluster was out of room");
   return rejected(reason::kNoTask, "is done, but only its name is remembered");
 }
 

@@ -60,6 +60,7 @@ class CountingView final : public keyspace::View {
   const keyspace::Session* session(SessionId id) const override { return view_.session(id); }
   const keyspace::Namespaces& namespaces() const override { return view_.namespaces(); }
   const keyspace::ClosedQueues& closed_queues() const override { return view_.closed_queues(); }
+  const keyspace::TaskOutputs& task_outputs() const override { return view_.task_outputs(); }
   mutable int oldest_lookups = 0;
 
  private:

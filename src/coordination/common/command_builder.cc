@@ -162,6 +162,11 @@ CommandBuilder& CommandBuilder::erase(ByteView key, LeaseId lease) {
   append_operation({.kind = static_cast<uint8_t>(InternalOperation::Kind::kDelete), .key = key, .lease = lease});
   return *this;
 }
+CommandBuilder& CommandBuilder::erase_with_note(ByteView key, uint8_t note) {
+  const auto byte = static_cast<char>(note);
+  append_operation({.kind = static_cast<uint8_t>(InternalOperation::Kind::kDelete), .key = key, .value = {&byte, 1}});
+  return *this;
+}
 CommandBuilder& CommandBuilder::put_record(ByteView key, ByteView value, LeaseId lease) {
   append_operation(
       {.kind = static_cast<uint8_t>(InternalOperation::Kind::kRecordPut), .key = key, .value = value, .lease = lease});

@@ -41,6 +41,8 @@ class CommandBuilder {
   CommandBuilder& move(ByteView key, LeaseId lease);
   // If `lease` is set, the key is deleted only if it is attached to that lease.
   CommandBuilder& erase(ByteView key, LeaseId lease = {});
+  // The note becomes keyspace::Key::deletion_note.
+  CommandBuilder& erase_with_note(ByteView key, uint8_t note);
   CommandBuilder& put_record(ByteView key, ByteView value, LeaseId lease);
   // Appends the revision of this command to the value, as a varint.
   CommandBuilder& put_record_with_revision(ByteView key, ByteView value);

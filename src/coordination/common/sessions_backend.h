@@ -23,6 +23,12 @@ struct TaskName;
 using BackendRequestId = uint64_t;
 using StreamId = uint64_t;
 
+struct ClusterQuota {
+  int64_t quota_bytes = 0;  // zero means none
+  int64_t stored_bytes = 0;
+  bool is_full = false;
+};
+
 // Each request gets exactly one result through the matching callback of Coordinator, possibly before the call returns.
 class SessionsBackend {
  public:
@@ -47,11 +53,13 @@ class SessionsBackend {
   [[nodiscard]] virtual bool is_quota_full(ByteView /*queue*/) const { return false; }
   // Returns whether this much more data below the name would fit into the quotas.
   [[nodiscard]] virtual bool has_room_below(ByteView /*name*/, size_t /*bytes*/) const { return true; }
-  // Returns whether a result or stack trace of this size may be stored for the task. Zero bytes stand for
-  // the mere note that a task is done, which has more room.
-  [[nodiscard]] virtual bool has_room_for_output(const TaskName& /*task*/, size_t /*bytes*/) const { return true; }
-  // Charges such an output to the command that is being planned.
-  virtual void charge_output(const TaskName& /*task*/, size_t /*bytes*/) {}
+  [[nodiscard]] virtual ClusterQuota cluster_quota() const { return {}; }
+  // Returns whether the disks or this server's memory are used up, so that enqueues fail.
+  [[nodiscard]] virtual bool is_out_of_room() const { return false; }
+  // Returns whether a stack trace of this size may be stored, and if so, charges it to the command being planned.
+  [[nodiscard]] virtual bool admit_stack_trace(const TaskName& /*task*/, size_t /*bytes*/) { return true; }
+  // Returns false while this server applies old entries, as it does after a restart.
+  [[nodiscard]] virtual bool is_up_to_date(Instant /*now*/) const { return true; }
   // Returns false if a new claim on the name would have to wait, and its namespace has reached its limit of waiters.
   [[nodiscard]] virtual bool may_queue_claim(StreamId, SessionId, ByteView /*name*/) { return true; }
   // Only schedules may use the wall clock, and the leader only a reading that is near those of a majority.

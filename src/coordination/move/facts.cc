@@ -17,6 +17,7 @@
 #include "coordination/work/queue_records.h"
 #include "coordination/work/queue_refusals.h"
 #include "coordination/work/task_attachments.h"
+#include "coordination/work/task_records.h"
 
 namespace conclave::coordination {
 namespace {
@@ -41,35 +42,43 @@ v1::Fact declaration_of(const keyspace::View& state, const OwnedScan::Entry& ent
   return fact;
 }
 
-v1::Fact fact_of_task(const keyspace::View& state, const OwnedScan::Entry& entry, uint64_t timer_ms) {
+// A stack trace goes with its failure, and the delays from before feature level 6 are no facts.
+v1::Fact fact_of_task(const keyspace::View& state, std::string_view kind, ByteView key, ByteView value,
+                      uint64_t timer_ms) {
   v1::Fact fact;
-  const std::optional<TaskName> name = parse_task_record_key(entry.key, entry.kind);
-  if (!name) return fact;
+  const std::optional<TaskName> name = parse_task_record_key(key, kind);
+  if (!name || kind == kStackTraceRecordPrefix || kind == kDelayRecordPrefix) return fact;
   fact.set_task(std::string(name->task));
   std::optional<keyspace::KeyValue> task = state.get(item_key(name->queue, name->task));
   if (!is_task(task)) task.reset();
-  if (entry.kind == kDoneTimerPrefix) {
+  if (kind == kDoneTimerPrefix) {
     const int64_t left_ms = to_milliseconds(with_drift_margin(std::chrono::milliseconds(timer_ms)));
     fact.set_done_for_ms(std::min(static_cast<uint64_t>(left_ms), kTaskDelayMsMax));
-  } else if (entry.kind == kUniqueMarkPrefix) {
+  } else if (kind == kUniqueMarkPrefix) {
     // The mark of a task that a transaction has deleted stands in for its timer.
-    const uint64_t length_ms = decode_unique_mark(entry.value).value_or(0);
+    const uint64_t length_ms = decode_unique_mark(value).value_or(0);
     task ? fact.set_unique_for_ms(length_ms) : fact.set_done_for_ms(length_ms);
-  } else if (entry.kind == kResultTimerPrefix) {
-    if (const std::optional<TaskResult> result = find_result(state, *name)) {
+  } else if (kind == kResultTimerPrefix) {
+    if (const std::optional<EndRecord> result = find_end_record(state, *name)) {
       fact.mutable_result()->set_state(result->state);
       fact.mutable_result()->set_result(std::string(result->value));
       fact.mutable_result()->set_left_ms(timer_ms);
+      fact.mutable_result()->set_keep_ms(result->keep_ms);
+      fact.mutable_result()->set_attempts(result->attempts);
+      fact.mutable_result()->set_is_cancelled(result->ending == Ending::kCancelled);
     }
-  } else if (task && entry.kind == kHeadersRecordPrefix) {
+  } else if (task && kind == kHeadersRecordPrefix) {
     if (const ByteView headers = find_headers(state, name->queue, *task); !headers.empty())
       fact.set_headers(std::string(headers));
-  } else if (task && entry.kind == kTaskTimerPrefix) {
-    if (delay_applies_to(entry.kind, entry.value, *task)) fact.set_due_in_ms(timer_ms);
+  } else if (task && kind == kTaskTimerPrefix) {
+    if (delay_applies_to(kind, value, *task)) fact.set_due_in_ms(timer_ms);
   } else if (const auto record = task ? find_task_record(state, name->queue, *task) : std::nullopt) {
     fact.mutable_failures()->set_attempts(record->attempts);
     fact.mutable_failures()->set_error(record->error);
     fact.mutable_failures()->set_runs_among_max(record->runs_among_max);
+    fact.mutable_failures()->set_attempts_before_death(record->attempts_before_death);
+    fact.mutable_failures()->set_is_superseded(record->is_superseded);
+    fact.mutable_failures()->set_is_cancelled(record->is_cancelled);
   }
   return fact;
 }
@@ -98,7 +107,7 @@ v1::Fact fact_of_balance(const keyspace::View& state, const OwnedScan::Entry& en
 std::optional<v1::Fact> fact_of(const keyspace::View& state, const OwnedScan::Entry& entry, uint64_t timer_ms) {
   const bool is_balance = entry.kind == kWeightRecordPrefix || entry.kind == kBalanceRecordPrefix;
   v1::Fact fact = is_balance        ? fact_of_balance(state, entry)
-                  : entry.is_record ? fact_of_task(state, entry, timer_ms)
+                  : entry.is_record ? fact_of_task(state, entry.kind, entry.key, entry.value, timer_ms)
                                     : declaration_of(state, entry);
   if (fact.fact_case() == v1::Fact::FACT_NOT_SET) return std::nullopt;
   fact.set_name(std::string(entry.name()));
@@ -117,7 +126,8 @@ std::string_view add_declaration(const keyspace::View& state, const v1::Fact& fa
     v1::QueueSettings settings = fact.queue();
     if (!settings.open() && !may_close_queues(state)) settings.clear_open();
     command.put(queue_key(fact.name()), encode(settings), {});
-    if (settings.has_open()) add_openness(state, fact.name(), settings.open(), command);
+    if (settings.has_open() || (fact.queue_is_closed() && may_close_queues(state)))
+      add_openness(state, fact.name(), settings.open(), command);
     add_queue_sequencer_write(command);
     return validate_settings(fact.queue());
   }
@@ -162,10 +172,20 @@ bool is_of_balance(const v1::Fact& fact) {
   return fact.has_item_weight() || fact.has_moves_per_minute();
 }
 
-std::string_view add_moved_result(const TaskName& name, const v1::MovedResult& moved, CommandBuilder& command) {
-  add_result(name, {.state = moved.state(), .value = moved.result()}, moved.left_ms(), command);
-  const bool is_valid = moved.state() != v1::NO_RESULT && v1::ResultState_IsValid(moved.state()) &&
-                        moved.result().size() <= (moved.state() == v1::RESULT_KEPT ? kResultBytesMax : 0);
+std::string_view add_moved_result(const keyspace::View& state, const TaskName& name, const v1::MovedResult& moved,
+                                  CommandBuilder& command) {
+  const bool has_failed = moved.state() == v1::NO_RESULT;
+  const Ending failure = moved.is_cancelled() ? Ending::kCancelled : Ending::kDead;
+  const EndRecord record{.ending = has_failed ? failure : Ending::kDone,
+                         .state = moved.state(),
+                         .value = moved.result(),
+                         .attempts = moved.attempts(),
+                         .keep_ms = has_end_records(state) ? moved.keep_ms() : 0};
+  if (!has_failed || record.keep_ms > 0) add_end_record(name, record, moved.left_ms(), command);
+  const size_t bytes_max = has_failed ? kTaskErrorBytesMax : moved.state() == v1::RESULT_KEPT ? kResultBytesMax : 0;
+  const bool is_valid = v1::ResultState_IsValid(moved.state()) && moved.result().size() <= bytes_max &&
+                        moved.keep_ms() <= kTaskDelayMsMax &&
+                        (!has_failed || (moved.keep_ms() > 0 && is_utf8(moved.result())));
   return is_valid ? "" : "a result is out of range";
 }
 
@@ -186,7 +206,7 @@ std::string_view add_fact_of_task(const keyspace::View& state, const v1::Fact& f
     add_done_timer(name, fact.done_for_ms(), command);
     return {};
   }
-  if (fact.has_result()) return add_moved_result(name, fact.result(), command);
+  if (fact.has_result()) return add_moved_result(state, name, fact.result(), command);
   const std::optional<keyspace::KeyValue> task = state.get(item_key(name.queue, name.task));
   if (!task || !is_task(task)) return "a fact is about a task that does not exist";
   if (fact.has_due_in_ms()) {
@@ -201,7 +221,12 @@ std::string_view add_fact_of_task(const keyspace::View& state, const v1::Fact& f
     TaskRecord record{
         .attempts = failures.attempts(), .error = failures.error(), .runs_among_max = failures.runs_among_max()};
     // Only a postponed task has a delay and a record without any failure. A retry of all tasks must not wake it.
-    record.is_postponed = record == TaskRecord();
+    record.is_postponed = failures.ByteSizeLong() == 0;
+    if (has_end_records(state)) {
+      record.is_cancelled = failures.is_cancelled();
+      record.is_superseded = failures.is_superseded();
+      record.attempts_before_death = std::min(failures.attempts_before_death(), kTaskAttemptsSettingMax);
+    }
     record.stack_trace = add_moved_stack_trace(name, fact, command);
     add_task_record(name.queue, *task, record, command);
   } else {
@@ -223,9 +248,27 @@ std::vector<keyspace::OwnedRange> fact_ranges_of(const keyspace::Namespace& spac
 std::optional<v1::Fact> lasting_fact_of(const keyspace::View& view, const OwnedScan::Entry& entry) {
   std::optional<v1::Fact> fact = fact_of(view, entry, 0);
   if (fact && (fact->has_due_in_ms() || fact->has_done_for_ms() || fact->has_result())) return std::nullopt;
-  // A destination of an earlier release does not know this setting, and must get the same digest.
+  // A destination of an earlier release does not know these, and must get the same digest.
   if (fact && fact->has_queue()) fact->mutable_queue()->clear_open();
+  if (fact && fact->has_failures()) {
+    fact->mutable_failures()->clear_attempts_before_death();
+    fact->mutable_failures()->clear_is_superseded();
+  }
   return fact;
+}
+
+std::vector<v1::Fact> facts_of_task(const keyspace::View& view, const TaskName& name) {
+  std::vector<v1::Fact> facts;
+  for (const TaskRecordKind& kind : kTaskRecordKinds) {
+    const keyspace::Record* const record = kind.ends_with_task() ? record_of_task(view, kind.prefix, name) : nullptr;
+    if (record == nullptr) continue;
+    v1::Fact fact = fact_of_task(view, kind.prefix, record_key_of_task(kind.prefix, name), record->value, 0);
+    if (fact.fact_case() == v1::Fact::FACT_NOT_SET || fact.has_due_in_ms()) continue;
+    fact.set_name(std::string(name.queue));
+    if (fact.has_failures()) set_stack_trace(view, fact);
+    facts.push_back(std::move(fact));
+  }
+  return facts;
 }
 
 bool read_facts(InspectionHost& host, OwnedScan& scan, Facts& page) {
@@ -245,7 +288,7 @@ bool read_facts(InspectionHost& host, OwnedScan& scan, Facts& page) {
       // These are no part of a lasting fact, because a destination of an earlier release must get the same digest.
       if (fact->has_failures()) set_stack_trace(view, *fact);
       bytes += fact->stack_trace().size();
-      if (fact->has_queue() && !is_open(view, fact->name())) fact->mutable_queue()->set_open(false);
+      if (fact->has_queue() && !is_open(view, fact->name())) fact->set_queue_is_closed(true);
       const auto last = fact->has_pool() || fact->has_queue() ? last_declaration(view, fact->name()) : std::nullopt;
       if (last) fact->set_declared(last->settings);
       *page.Add() = std::move(*fact);

@@ -11,6 +11,7 @@
 #include "coordination/common/command_builder.h"
 #include "coordination/inspection/inspection_call.h"
 #include "coordination/move/owned_scan.h"
+#include "coordination/work/queue_records.h"
 
 namespace conclave::coordination {
 
@@ -21,6 +22,8 @@ inline constexpr size_t kFactsPerPageMax = OwnedScan::kEntriesPerStep;
 [[nodiscard]] std::vector<keyspace::OwnedRange> fact_ranges_of(const keyspace::Namespace& space);
 // Returns nullopt if the entry has ceased to apply, or if its fact changes as time passes.
 [[nodiscard]] std::optional<v1::Fact> lasting_fact_of(const keyspace::View& view, const OwnedScan::Entry& entry);
+// Returns what a task that exists has beside its value and its delay.
+[[nodiscard]] std::vector<v1::Fact> facts_of_task(const keyspace::View& view, const TaskName& name);
 // Adds the next page of the scan. Returns false while a server that has just started still reads its timers.
 [[nodiscard]] bool read_facts(InspectionHost& host, OwnedScan& scan, Facts& page);
 // Adds the operations that store the fact. Returns what is wrong with it, or an empty string.

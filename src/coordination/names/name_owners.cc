@@ -107,7 +107,7 @@ bool is_open(const keyspace::View& view, ByteView queue) {
 
 // Once the floor is 13, this and the branches on it go.
 bool may_close_queues(const keyspace::View& view) {
-  return keyspace::feature_level_in(view.system_record(keyspace::kFeatureLevelRecordKey)) >= kNameOwnersFeatureLevel;
+  return feature_level_of(view) >= kNameOwnersFeatureLevel;
 }
 
 std::optional<DetailedRefusal> refusal_of_queue(const keyspace::View& view, ByteView queue) {

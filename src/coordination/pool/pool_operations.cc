@@ -10,6 +10,7 @@
 #include "coordination/pool/pool_upkeep.h"
 #include "coordination/work/item_errors.h"
 #include "coordination/work/pool_records.h"
+#include "coordination/work/task_endings.h"
 
 namespace conclave::coordination {
 namespace {
@@ -198,9 +199,8 @@ Plan GiveBackOperation::plan(const OperationContext& context) {
   const std::string key = ownership_key(back.pool(), back.item());
   // The lease guard keeps a session from releasing another session's item, even if it knows that item's token.
   CommandBuilder command;
-  command.if_create_revision(key, Revision(back.token()))
-      .if_attached_to_lease(key, lease_of(context.session))
-      .erase(key);
+  command.if_create_revision(key, Revision(back.token())).if_attached_to_lease(key, lease_of(context.session));
+  erase_as(Ending::kGivenBack, key, command);
   if (!back.error().empty() && backend_.view().get(pool_key(back.pool()))) {
     add_item_error(backend_.view(), back.pool(), back.item(), back.error(), command);
   }

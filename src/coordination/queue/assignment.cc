@@ -22,6 +22,9 @@ constexpr uint32_t kLastChoice = UINT32_MAX;
 // The end of a run releases the next at once. This is for the rare causes: the clocks, a new setting or a failed
 // command.
 constexpr Duration kHeldRunsReviewInterval = std::chrono::milliseconds(500);
+// Room for results comes when other queues finish tasks, results expire or keys are deleted. None of these plans a
+// queue.
+constexpr Duration kResultRoomReviewInterval = std::chrono::milliseconds(100);
 
 }  // namespace
 
@@ -34,6 +37,7 @@ struct Queues::Command {
   std::set<LeaseId> guarded_consumers;              // the consumers whose records are already guarded
   std::set<std::string, std::less<>> dead_letters;  // the keys that the command writes in dead-letter queues
   RunChanges runs{view};
+  std::optional<ResultRoom> result_room{};  // made once a queue that keeps results has a task to start
 };
 
 void Queues::set_leader_term(Term term) {
@@ -91,7 +95,7 @@ std::optional<std::string> Queues::build_assignments(Instant now, const keyspace
   may_have_no_queue_ = queues_.empty() && last != nullptr;
   if (may_have_no_queue_) return command.builder.erase_record(kQueueSequencerRecordKey).build();
   add_queue_sequencer_write(command.builder);
-  clean_up_owners(command);
+  clean_up_tasks(command);
   queues_to_plan_.merge(passed_over_queues_);
   passed_over_queues_.clear();
   assign_in_turns(command);
@@ -138,19 +142,30 @@ void Queues::assign_in_turns(Command& out) {
 }
 
 // Namespaces take turns key by key, and half of the command is left for assignments.
-void Queues::clean_up_owners(Command& out) {
+void Queues::clean_up_tasks(Command& out) {
   const size_t kept = queues_to_plan_.empty() ? 0 : out.events_left / 2;
-  for (; out.events_left > kept && !owners_to_clean_up_.empty(); --out.events_left) {
-    auto at = owners_to_clean_up_.lower_bound({next_queue_to_clean_up_, {}});
-    if (at == owners_to_clean_up_.end()) at = owners_to_clean_up_.begin();
-    auto [queue, name] = std::move(owners_to_clean_up_.extract(at).value());
+  for (; out.events_left > kept && !tasks_to_clean_up_.empty(); --out.events_left) {
+    auto at = tasks_to_clean_up_.lower_bound({next_queue_to_clean_up_, {}});
+    if (at == tasks_to_clean_up_.end()) at = tasks_to_clean_up_.begin();
+    auto [queue, name] = std::move(tasks_to_clean_up_.extract(at).value());
     next_queue_to_clean_up_ = name_of_next_turn(out.view.namespaces(), queue);
     const std::string key = ownership_key(queue, name);
     const std::optional<keyspace::KeyValue> owner = out.view.get(key);
-    if (!owner || !queues_.contains(queue)) continue;
-    // A later task of the same name is younger than the token too, so the task needs no guard.
-    out.builder.if_create_revision(key, owner->create).erase(key);
-    out.runs.on_deleted_under_worker({.queue = queue, .task = name});
+    const auto found = queues_.find(queue);
+    if (found == queues_.end()) continue;
+    if (owner) {
+      // A later task of the same name is younger than the token too, so the task needs no guard.
+      out.builder.if_create_revision(key, owner->create).erase(key);
+      out.runs.on_deleted_under_worker({.queue = queue, .task = name});
+    } else {
+      const std::optional<keyspace::KeyValue> task = find_item(out.view, queue, name);
+      if (!task || !is_cancelled(out.view, queue, *task)) continue;
+      REACHED(queue_cancelled_task_has_stopped);
+      const uint64_t keep_ms = keep_ms_of_end(out.view, queue, found->second.settings, *task, 0);
+      add_task_end(out.view, {.queue = queue, .task = name}, task->key,
+                   {.ending = Ending::kCancelled, .keep_ms = keep_ms}, out.runs,
+                   out.builder.if_mod_revision(task->key, task->mod));
+    }
     in_flight_changes_.push_back({.queue = std::move(queue), .task = std::move(name), .to = {}});
   }
 }
@@ -163,7 +178,29 @@ RateLimit* Queues::delivery_rate_of(const keyspace::View& view, const std::strin
   return &rate;
 }
 
-bool Queues::may_start(const Command& out, const QueueMap::value_type& entry) {
+Instant Queues::results_allow_start_at(Command& out, const QueueMap::value_type& waiting) {
+  if (!out.result_room) {
+    std::erase_if(queues_with_results_due_, [](QueueMap::value_type* entry) {
+      Queue& each = entry->second;
+      each.may_have_results_due = !each.running.empty() || each.starts_in_flight > 0;
+      return !each.may_have_results_due;
+    });
+    out.result_room.emplace(result_room(out.view));
+  }
+  if (!has_room_to_start(out.view, *out.result_room, waiting)) {
+    REACHED(queue_held_back_by_results);
+    // A common instant keeps the deadlines of a busy leader few.
+    return Instant() + (out.now - Instant()) / kResultRoomReviewInterval * kResultRoomReviewInterval +
+           kResultRoomReviewInterval;
+  }
+  const keyspace::Namespace* const space = out.view.namespaces().of_name(waiting.first);
+  const auto rate = space == nullptr ? result_rates_.end() : result_rates_.find(space->id);
+  if (rate == result_rates_.end()) return Instant::min();
+  rate->second.set(space->limit(keyspace::Limit::kWriteRate));
+  return rate->second.opens_at();
+}
+
+bool Queues::may_start(Command& out, const QueueMap::value_type& entry) {
   const auto& [name, queue] = entry;
   if (!queue.is_loaded || queue.waiting.size() == 0) return false;
   if (!queue.why_none_starts(out.now).reason.empty()) {
@@ -172,13 +209,14 @@ bool Queues::may_start(const Command& out, const QueueMap::value_type& entry) {
     if (queue.starts_in_flight == 0 && opens_at > out.now) rate_deadlines_.emplace(opens_at, name);
     return false;
   }
-  if (const RateLimit* const rate = delivery_rate_of(out.view, name); rate != nullptr && rate->opens_at() > out.now) {
-    // An operator may raise the rate meanwhile.
-    const Instant next_second = std::chrono::floor<std::chrono::seconds>(out.now) + std::chrono::seconds(1);
-    rate_deadlines_.emplace(std::min(rate->opens_at(), next_second), name);
-    return false;
-  }
-  return true;
+  const RateLimit* const delivery = delivery_rate_of(out.view, name);
+  Instant opens_at = delivery == nullptr ? Instant::min() : delivery->opens_at();
+  if (queue.settings.keep_result_ms() > 0) opens_at = std::max(opens_at, results_allow_start_at(out, entry));
+  if (opens_at <= out.now) return true;
+  // An operator may raise the rate meanwhile.
+  const Instant next_second = std::chrono::floor<std::chrono::seconds>(out.now) + std::chrono::seconds(1);
+  rate_deadlines_.emplace(std::min(opens_at, next_second), name);
+  return false;
 }
 
 Queues::Choice Queues::choose_for_set_aside(LeaseId lease, QueueMap::value_type& entry, const Command& out) {
@@ -327,9 +365,10 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
     const TaskLoss& lost = loss->second;
     const TaskRecord record = record_after_loss(task_record(out.view, name, *found), lost);
     if (lost.costs_attempt() && record.attempts >= attempts_max_of(queue.settings) &&
-        add_dead_letter(out.view, name, *found, record, out.builder)) {
+        add_dead_letter(out.view, name, *found, record,
+                        keep_ms_of_end(out.view, name, queue.settings, *found, record.error.size()), out.runs,
+                        out.builder)) {
       REACHED(queue_task_buried);
-      out.runs.on_end({.queue = name, .task = task.name}, v1::LastRun::DEAD);
       out.dead_letters.insert(item_key(dead_letter_queue_name(name), task.name));
       in_flight_changes_.push_back({.queue = name, .task = task.name, .to = {}});
       queue.waiting.remove(task.created, task.name);
@@ -360,6 +399,8 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
   queue.waiting.on_started(task.name, out.view.revision().next());
   queue.waiting.remove(task.created, task.name);
   ++queue.starts_in_flight;
+  note_results_due(*choice.queue);
+  if (out.result_room && queue.settings.keep_result_ms() > 0) out.result_room->reserve(name, 1);
   consumers_.add_task(out.view, lease, runs_among_max, false);
   --out.events_left;
 }

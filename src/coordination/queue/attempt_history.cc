@@ -20,7 +20,7 @@ constexpr Duration kFailuresAreForgottenAfter = std::chrono::minutes(15);
 }  // namespace
 
 AttemptHistory::Counts& AttemptHistory::counts_at(Instant now) {
-  const int64_t number = minute_of(now);
+  const int64_t number = minute_of(last_counted_at_ = now);
   if (minutes_.empty() || minutes_.back().number < number) {
     std::erase_if(minutes_, [&](const Minute& minute) { return minute.number <= number - kChartedMinutes; });
     minutes_.push_back({.number = number, .counts = {}});
@@ -32,25 +32,27 @@ void AttemptHistory::on_success(Instant now) {
   ++counts_at(now).done;
   if (score_ == 0) return;
   score_ = std::max(0, score_ - kScorePerSuccess);
-  if (score_ >= kFailingScore) return;
-  failing_since_ = kNever;
-  if (score_ == 0) counted_tasks_.clear();
+  if (score_ < kFailingScore) failing_since_ = kNever;
 }
 
 void AttemptHistory::on_failure(Instant now, std::string_view task) {
   ++counts_at(now).failed;
   if (now - last_failure_at_ > kFailuresAreForgottenAfter) {
     score_ = 0;
-    counted_tasks_.clear();
     failing_since_ = kNever;
   }
   last_failure_at_ = now;
   const size_t hash = std::hash<std::string_view>()(task);
-  if (std::ranges::find(counted_tasks_, hash) != counted_tasks_.end()) return;
-  if (counted_tasks_.size() == size_t{kFailingScore}) counted_tasks_.erase(counted_tasks_.begin());
-  counted_tasks_.push_back(hash);
+  if (score_ == 0) first_task_hash_ = hash;
+  has_second_task_ = score_ > 0 && (has_second_task_ || hash != first_task_hash_);
   score_ = std::min(score_ + 1, kFailureScoreMax);
-  if (score_ >= kFailingScore) failing_since_ = std::min(failing_since_, now);
+  if (score_ >= kFailingScore && has_second_task_) failing_since_ = std::min(failing_since_, now);
+}
+
+void AttemptHistory::on_undated_attempt(Instant now) {
+  const int64_t last = minute_of(now);
+  for (int64_t minute = std::max(minute_of(last_counted_at_), last - kChartedMinutes + 1); minute <= last; ++minute)
+    counts_at(start_ + std::chrono::minutes(minute)).is_unknown = true;
 }
 
 std::vector<AttemptHistory::Counts> AttemptHistory::by_minute(Instant now) const {

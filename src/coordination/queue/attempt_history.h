@@ -17,11 +17,14 @@ class AttemptHistory {
   struct Counts {
     uint32_t done = 0;
     uint32_t failed = 0;
+    bool is_unknown = false;  // this server was behind, so attempts may be missing
   };
 
-  explicit AttemptHistory(Instant start = {}) : start_(start) {}
+  explicit AttemptHistory(Instant start = {}) : start_(start), last_counted_at_(start) {}
   void on_success(Instant now);
   void on_failure(Instant now, std::string_view task);
+  // An attempt has ended at some time since the last one that was counted.
+  void on_undated_attempt(Instant now);
 
   // Returns the last hour, or the time since the start if that is shorter. The current minute is the last.
   [[nodiscard]] std::vector<Counts> by_minute(Instant now) const;
@@ -41,9 +44,10 @@ class AttemptHistory {
   std::vector<Minute> minutes_;  // those of the last hour that had attempts, the oldest first
   // A failure raises the score by one and a success lowers it by four, so it stays up only while over 80 % fail.
   int score_ = 0;
-  // Hashes of the names that have last raised the score. They do not count again, or one bad task would look like an
-  // outage.
-  std::vector<size_t> counted_tasks_;
+  // Two different tasks must have raised the score, or one bad task would look like an outage.
+  size_t first_task_hash_ = 0;
+  bool has_second_task_ = false;
+  Instant last_counted_at_;
   Instant failing_since_ = kNever;
   Instant last_failure_at_{};
 };

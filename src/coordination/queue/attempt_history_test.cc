@@ -23,6 +23,7 @@ class AttemptHistoryTest : public testing::Test {
   void keep_attempting(Duration time, int tasks, int successes_apart = 0) {
     for (const Instant end = now_ + time; now_ < end; now_ += seconds(1)) attempt(tasks, successes_apart);
   }
+  void attempt_long_ago() { history_.on_undated_attempt(now_); }
   void wait(Duration time) { now_ += time; }
   [[nodiscard]] bool is_failing(bool has_retrying_tasks = true) const {
     return history_.failing_for(now_, has_retrying_tasks) > Duration();
@@ -43,9 +44,24 @@ TEST_F(AttemptHistoryTest, AnOutageShowsAfterAMinuteAndEndsWithAFewSuccesses) {
   EXPECT_FALSE(is_failing());
 }
 
-TEST_F(AttemptHistoryTest, AFewBadTasksAreNoOutage) {
-  keep_attempting(minutes(30), 9);
+TEST_F(AttemptHistoryTest, OneBadTaskIsNoOutageButAFewAre) {
+  keep_attempting(minutes(30), 1);
   EXPECT_FALSE(is_failing());
+  keep_attempting(minutes(2), 9);
+  EXPECT_TRUE(is_failing());
+}
+
+TEST_F(AttemptHistoryTest, WhatAServerAppliesLateIsNotChartedAsThisMinute) {
+  attempt(1);
+  wait(minutes(1));
+  attempt(1);
+  wait(minutes(2));
+  attempt_long_ago();
+  wait(minutes(1));
+  std::string chart;
+  for (const AttemptHistory::Counts& minute : by_minute())
+    chart += std::to_string(minute.failed) + (minute.is_unknown ? "? " : " ");
+  EXPECT_EQ(chart, "1 1? 0? 0? 0 ");
 }
 
 TEST_F(AttemptHistoryTest, AQueueThatFailsHalfOfItsAttemptsIsNotFailing) {

@@ -90,8 +90,9 @@ std::optional<Plan> refusal_to_enqueue(const keyspace::View& view, const std::st
 v1::EnqueueResult check_for_duplicate(const keyspace::View& view, const TaskName& name, CommandBuilder& command) {
   const std::string key = item_key(name.queue, name.task);
   const std::optional<keyspace::KeyValue> there = view.get(key);
-  command.if_create_revision(key, there ? there->create : Revision());
-  if (there) return v1::ALREADY_THERE;
+  command.if_mod_revision(key, there ? there->mod : Revision());
+  // A cancelled task will be deleted, so one that was skipped because of it would never run.
+  if (there && !is_cancelled(view, name.queue, *there)) return v1::ALREADY_THERE;
   // The mark of a task that a transaction completed stands in for its timer, until the leader has written that.
   v1::EnqueueResult result = v1::ENQUEUED;
   for (const std::string& record_key : {unique_mark_key(name), done_timer_key(name)}) {

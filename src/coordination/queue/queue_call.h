@@ -10,6 +10,7 @@
 #include "coordination/inspection/inspection_call.h"
 #include "coordination/names/name_owners.h"
 #include "coordination/queue/queues.h"
+#include "coordination/queue/task_description.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_refusals.h"
 
@@ -78,8 +79,11 @@ class TaskCall : public QueueCall<Request> {
   virtual void run() = 0;
   [[nodiscard]] TaskName name() const { return {.queue = this->queue(), .task = this->request().task()}; }
   void fail_without_task() {
-    this->fail(native_error(keyspace::GrpcCode::kNotFound, reason::kNoTask,
-                            fmt::format("the queue {} has no task {}", this->queue(), this->request().task())));
+    const std::string message =
+        was_cancelled(this->view(), name())
+            ? fmt::format("the task {} of the queue {} was cancelled", name().task, name().queue)
+            : fmt::format("the queue {} has no task {}", name().queue, name().task);
+    this->fail(native_error(keyspace::GrpcCode::kNotFound, reason::kNoTask, message));
   }
   bool run_step(uint32_t& /*units*/) final {
     const std::string_view fault = validate_task_name(this->queue(), this->request().task());

@@ -30,6 +30,8 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   *out.mutable_settings() = queues.settings_of(view, name);
   const std::string dead = item_key(dead_letter_queue_name(name), {});
   const std::string end = claim_prefix_end(dead);
+  out.set_result_bytes(view.task_outputs().of_queue(name).results);
+  if (out.settings().keep_result_ms() > 0) out.set_result_limit_bytes(queues.result_room(view).limit_of(name));
   out.set_is_open(is_open(view, name));
   out.set_must_choose_openness(out.is_open() && !out.settings().has_open() && may_close_queues(view));
   out.set_dead_letters_are_a_pool(is_pool(view, dead_letter_queue_name(name)));
@@ -62,7 +64,7 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   v1::TaskDescription& longest_running_task = *out.mutable_longest();
   longest_running_task.set_task(summary->longest_running_task);
   longest_running_task.set_state(v1::RUNNING);
-  longest_running_task.set_worker(std::string(owner->value));
+  longest_running_task.set_worker(std::string(owner_value_of(owner->value).worker));
   longest_running_task.set_token(owner->create.value());
   longest_running_task.set_session(owner->lease.value());
   longest_running_task.set_for_ms(to_milliseconds(queues.age_of(now, owner->create)));
@@ -266,6 +268,7 @@ class DescribeQueueCall final : public QueueCall<v1::DescribeQueue> {
         v1::AttemptCounts& minute = *out.add_history();
         minute.set_done(counts.done);
         minute.set_failed(counts.failed);
+        minute.set_unknown(counts.is_unknown);
       }
     }
     answer(out.SerializeAsString());

@@ -1,14 +1,15 @@
 #include "coordination/queue/queue_commands.h"
 
+#include <algorithm>
 #include <chrono>
 
+#include "base/key_layout.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/names/name_owners.h"
-#include "coordination/schedule/runs.h"
 #include "coordination/work/declaration.h"
 #include "coordination/work/pool_records.h"
-#include "coordination/work/task_attachments.h"
+#include "coordination/work/task_records.h"
 
 namespace conclave::coordination {
 
@@ -55,16 +56,60 @@ void add_unique_mark_erasure(const keyspace::View& view, const TaskName& name, C
   add_record_erasure(view, kUniqueMarkPrefix, name, command);
 }
 
-void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
+void add_task_end(const keyspace::View& view, const TaskName& name, ByteView key, const TaskEnd& end, RunChanges& runs,
+                  CommandBuilder& command) {
+  erase_as(end.ending, key, command);
+  uint64_t unique_for_ms = end.unique_for_ms;
+  for (const TaskRecordKind& kind : kTaskRecordKinds) {
+    const keyspace::Record* const record = kind.ends_with_task() ? record_of_task(view, kind.prefix, name) : nullptr;
+    // A delay on a lease is left to TaskCleanup, because its end would fail this command.
+    if (record == nullptr || record->lease.is_set()) continue;
+    if (kind.prefix == kUniqueMarkPrefix) unique_for_ms = decode_unique_mark(record->value).value_or(0);
+    command.erase_record(record_key_of_task(kind.prefix, name));
+  }
+  if (is_done(end.ending) && unique_for_ms > 0) add_done_timer(name, unique_for_ms, command);
+  if (end.keep_ms > 0) {
+    EndRecord record = end.record;
+    record.ending = end.ending;
+    if (!is_done(end.ending)) record.state = v1::NO_RESULT;
+    record.keep_ms = has_end_records(view) ? end.keep_ms : 0;
+    // The drift margin stays on the time, so that a result is kept at least as long as the setting says.
+    if (record.keep_ms > 0 || is_done(end.ending)) add_end_record(name, record, end.keep_ms, command);
+  }
+  if (end.ending != Ending::kRetried) runs.on_end(name, end.ending);
+}
+
+void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task, uint64_t keep_ms,
                        CommandBuilder& command) {
-  command.if_attached_to_lease(task.key, {}).erase(task.key);
   const TaskName name{.queue = queue, .task = task_name_of(queue, task)};
-  add_unique_mark_erasure(view, name, command);
   // Only a schedule's last run changes its progress here, so a command that deletes many tasks writes that once.
   RunChanges runs(view);
-  if (!runs.on_end(name, v1::LastRun::CANCELLED)) return;
+  add_task_end(view, name, task.key, {.ending = Ending::kCancelled, .keep_ms = keep_ms}, runs,
+               command.if_attached_to_lease(task.key, {}));
   // With this guard the command still counts as a release, which no quota or rate stops.
-  runs.add_to(command.if_create_revision(task.key, task.create));
+  if (keep_ms > 0 || runs.has_changes()) command.if_create_revision(task.key, task.create);
+  runs.add_to(command);
+  if (!queue.ends_with(kDeadSide)) return;
+  // Whoever deletes a dead task wants its error gone too.
+  const TaskName origin{.queue = queue.substr(0, queue.size() - kDeadSide.size()), .task = name.task};
+  if (const std::optional<EndRecord> end = find_end_record(view, origin);
+      end && end->ending == Ending::kDead && view.namespaces().owns_dead_letters(origin.queue)) {
+    const std::string record = record_key_of_task(kResultTimerPrefix, origin);
+    command.if_record_written_at(record, written_at(view, record)).erase_record(record);
+  }
+}
+
+void add_task_stop(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
+                   const keyspace::KeyValue& owner, CommandBuilder& command) {
+  const TaskName name{.queue = queue, .task = task_name_of(queue, task)};
+  const TaskRecord record{.attempts = task_record(view, queue, task).attempts,
+                          .is_cancelled = true,
+                          .is_superseded = queue.ends_with(kDeadSide) && is_superseded(view, queue, task)};
+  command.move(task.key, {})
+      .put(owner.key, encode_owner(owner_value_of(owner.value).worker, kNoNextOwner), owner.lease);
+  command.put_record_with_revision(task_record_key(queue, name.task), encode_without_revision(record));
+  add_headers(name, find_headers(view, queue, task), command);
+  add_unique_mark_erasure(view, name, command);
 }
 
 void add_done_timer(const TaskName& name, uint64_t unique_for_ms, CommandBuilder& command) {
@@ -74,7 +119,7 @@ void add_done_timer(const TaskName& name, uint64_t unique_for_ms, CommandBuilder
 }
 
 bool add_dead_letter(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
-                     const TaskRecord& last_failure, CommandBuilder& command) {
+                     const TaskRecord& last_failure, uint64_t keep_ms, RunChanges& runs, CommandBuilder& command) {
   if (!view.namespaces().owns_dead_letters(queue)) return false;
   const std::string dead_queue = dead_letter_queue_name(queue);
   const TaskName name{.queue = queue, .task = task_name_of(queue, task)};
@@ -82,16 +127,17 @@ bool add_dead_letter(const keyspace::View& view, ByteView queue, const keyspace:
   const std::string dead_key = item_key(dead.queue, dead.task);
   const std::optional<keyspace::KeyValue> there = view.get(dead_key);
   if ((there && !is_task(there)) || view.get(pool_key(dead.queue))) return false;
-  command.if_attached_to_lease(dead_key, {}).erase(task.key).put(dead_key, task.value, {});
-  add_task_reset(view, name, command);
-  add_unique_mark_erasure(view, name, command);
+  const uint32_t attempts = std::min(last_failure.attempts, kTaskAttemptsSettingMax);
+  const TaskEnd end{
+      .ending = Ending::kDead, .keep_ms = keep_ms, .record = {.value = last_failure.error, .attempts = attempts}};
+  add_task_end(view, name, task.key, end, runs, command.if_attached_to_lease(dead_key, {}));
+  command.put(dead_key, task.value, {});
   add_task_reset(view, dead, command);
-  add_record_erasure(view, kStackTraceRecordPrefix, name, command);
-  add_record_erasure(view, kHeadersRecordPrefix, name, command);
   add_headers(dead, find_headers(view, queue, task), command);
-  const std::string record_key = task_record_key(dead.queue, dead.task);
-  const TaskRecord record{.error = last_failure.error, .stack_trace = last_failure.stack_trace};
-  command.put_record_with_revision(record_key, encode_without_revision(record));
+  const TaskRecord record{.error = last_failure.error,
+                          .stack_trace = last_failure.stack_trace,
+                          .attempts_before_death = has_end_records(view) ? attempts : 0};
+  command.put_record_with_revision(task_record_key(dead.queue, dead.task), encode_without_revision(record));
   return true;
 }
 
@@ -108,10 +154,11 @@ RetryResult add_dead_task_retry(const keyspace::View& view, const TaskName& name
   const bool is_taken = view.get(key) || view.system_record(done_timer_key(name)) != nullptr;
   if (is_taken || view.get(dead_owner)) return RetryResult::kBlocked;
   command.if_mod_revision(dead_key, dead->mod).if_create_revision(key, Revision()).if_create_revision(dead_owner, {});
-  command.erase(dead_key).put(key, dead->value, {});
-  add_task_reset(view, {.queue = dead_queue, .task = name.task}, command);
+  RunChanges unchanged(view);
+  add_task_end(view, {.queue = dead_queue, .task = name.task}, dead_key, {.ending = Ending::kRetried}, unchanged,
+               command);
+  command.put(key, dead->value, {});
   add_task_reset(view, name, command);
-  add_record_erasure(view, kHeadersRecordPrefix, {.queue = dead_queue, .task = name.task}, command);
   add_headers(name, find_headers(view, dead_queue, *dead), command);
   if (unique_for_ms > 0) command.put_record(unique_mark_key(name), encode_unique_mark(unique_for_ms), {});
   return RetryResult::kRetried;
@@ -120,7 +167,8 @@ RetryResult add_dead_task_retry(const keyspace::View& view, const TaskName& name
 RetryResult add_failed_task_retry(const keyspace::View& view, const TaskName& name, CommandBuilder& command) {
   const std::optional<keyspace::KeyValue> task = view.get(item_key(name.queue, name.task));
   const std::string owner = ownership_key(name.queue, name.task);
-  if (!task || !is_task(task) || view.get(owner) || !find_task_record(view, name.queue, *task)) {
+  if (!task || !is_task(task) || view.get(owner) || !find_task_record(view, name.queue, *task) ||
+      is_cancelled(view, name.queue, *task)) {
     return RetryResult::kNotFailed;
   }
   // A task that is put again meanwhile keeps its new delay.

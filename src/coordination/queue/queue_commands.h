@@ -6,7 +6,9 @@
 
 #include "base/bytes.h"
 #include "coordination/common/command_builder.h"
+#include "coordination/schedule/runs.h"
 #include "coordination/work/queue_records.h"
+#include "coordination/work/task_attachments.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
@@ -28,16 +30,32 @@ void add_record_erasure(const keyspace::View& view, std::string_view records, co
                         CommandBuilder& command);
 // Erases the mark that makes a task unique, so that its name is not remembered as done.
 void add_unique_mark_erasure(const keyspace::View& view, const TaskName& name, CommandBuilder& command);
-// A task that an operator deletes is not done, so its name is free again. The leader erases its other records.
-void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
+
+struct TaskEnd {
+  Ending ending = Ending::kDone;
+  uint64_t keep_ms = 0;  // how long `record` is kept; zero writes none
+  EndRecord record{};
+  uint64_t unique_for_ms = 0;  // for a task that is done and has no time of its own
+};
+// Every command that takes a task out of its queue does so here. This deletes the task with its records, states the
+// ending, and keeps what outlasts the task. The caller must guard the task, and write `runs`.
+void add_task_end(const keyspace::View& view, const TaskName& name, ByteView key, const TaskEnd& end, RunChanges& runs,
+                  CommandBuilder& command);
+// A task that an operator deletes is not done, so its name is free again.
+void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task, uint64_t keep_ms,
                        CommandBuilder& command);
+// Cancels a running task but keeps its place until its worker has stopped. The task is written again, which voids the
+// worker's guards, and is recalled as a pool's item is. The leader deletes it once it has no owner.
+void add_task_stop(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
+                   const keyspace::KeyValue& owner, CommandBuilder& command);
 // Remembers the name of a task that is done.
 void add_done_timer(const TaskName& name, uint64_t unique_for_ms, CommandBuilder& command);
 
 // Moves the task to the dead-letter queue. Returns false, and adds nothing, if the key there is a pool's item, a
 // group's member or a lock's claim. The caller must guard the task, and add the stack trace if that is kept.
 [[nodiscard]] bool add_dead_letter(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
-                                   const TaskRecord& last_failure, CommandBuilder& command);
+                                   const TaskRecord& last_failure, uint64_t keep_ms, RunChanges& runs,
+                                   CommandBuilder& command);
 
 enum class RetryResult : uint8_t {
   kRetried,

@@ -52,16 +52,6 @@ TaskReference task_reference_of(const v1::SessionRequest& request) {
   return {request.failed().queue(), request.failed().task(), request.failed().token()};
 }
 
-bool has_output(const v1::SessionRequest& request) {
-  return !request.done().result().empty() || !request.failed().stack_trace().empty();
-}
-
-void add_end_of_run(const SessionsBackend& backend, const TaskName& name, v1::LastRun::State end,
-                    CommandBuilder& command) {
-  RunChanges runs(backend.view());
-  if (runs.on_end(name, end)) runs.add_to(command);
-}
-
 }  // namespace
 
 // ---- Consume ----
@@ -195,96 +185,75 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
   const std::string owner = ownership_key(queue, name);
   const ByteView key = ByteView(owner).substr(kOwnershipKeyPrefix.size());
   const std::optional<keyspace::KeyValue> task = view.get(key);
-  const keyspace::Record* const record = record_of_task(view, kTaskRecordPrefix, {.queue = queue, .task = name});
   CommandBuilder command;
-  command.if_create_revision(owner, Revision(token))
-      .if_attached_to_lease(owner, lease_of(context.session))
-      .erase(owner);
+  command.if_create_revision(owner, Revision(token)).if_attached_to_lease(owner, lease_of(context.session));
   // The rest of the command is correct only if the task has not changed since we read it.
   command.if_mod_revision(key, task ? task->mod : Revision());
   // A task that was overwritten after it was assigned must run again with its new value.
-  const bool is_same = task && !task->lease.is_set() && task->mod.value() < token;
-  // Only the owner may spend the room and the write rate of the task's namespace on an output. This server may not have
-  // seen the assignment yet.
+  if (!task || task->lease.is_set() || task->mod.value() >= token) {
+    REACHED(queue_task_put_again);
+    return std::move(erase_as(Ending::kReplaced, owner, command));
+  }
+  // Only the owner may spend the room and the write rate of the task's namespace on a stack trace. This server may not
+  // have seen the assignment yet.
   bool is_owner = true;
-  if (is_same && has_output(context.request)) {
+  if (!context.request.failed().stack_trace().empty()) {
     const std::optional<keyspace::KeyValue> owned = view.get(owner);
     is_owner = owned && owned->create == Revision(token) && owned->lease == lease_of(context.session);
     if (!is_owner && !context.is_state_current) return NeedsReadRound{};
   }
-  if (!is_same) {
-    REACHED(queue_task_put_again);
-  } else if (context.request.has_done()) {
-    if (record != nullptr) {
-      command.erase_record(task_record_key(queue, name));
-      add_record_erasure(view, kStackTraceRecordPrefix, {.queue = queue, .task = name}, command);
-    }
-    add_completion(context.request.done(), *task, is_owner, command);
+  Ending ending = Ending::kDone;
+  if (context.request.has_done()) {
+    ending = add_completion(context.request.done(), *task, command);
   } else {
-    command.if_record_written_at(task_record_key(queue, name),
-                                 record == nullptr ? LogIndex() : record->last_write_index);
-    if (context.request.has_postpone()) {
-      add_postponement(context.request.postpone(), *task, command);
-    } else {
-      add_failure(context.request.failed(), *task, is_owner, command);
-    }
+    const std::string record = task_record_key(queue, name);
+    command.if_record_written_at(record, written_at(view, record));
+    ending = context.request.has_postpone() ? add_postponement(context.request.postpone(), *task, command)
+                                            : add_failure(context.request.failed(), *task, is_owner, command);
   }
-  return command;
+  return std::move(erase_as(ending, owner, command));
 }
 
-void EndTaskOperation::add_completion(const v1::Done& done, const keyspace::KeyValue& task, bool is_owner,
-                                      CommandBuilder& command) const {
+// The leader has set room aside for the result, when it let the task start (result_room.h).
+Ending EndTaskOperation::add_completion(const v1::Done& done, const keyspace::KeyValue& task,
+                                        CommandBuilder& command) const {
   const keyspace::View& view = backend_.view();
   const TaskName name{.queue = done.queue(), .task = done.task()};
   const v1::QueueSettings settings = queues_.settings_of(view, name.queue);
-  command.erase(task.key);
-  if (record_of_task(view, kHeadersRecordPrefix, name.queue, task) != nullptr)
-    command.erase_record(record_key_of_task(kHeadersRecordPrefix, name));
-  if (settings.keep_result_ms() > 0 && is_owner) add_result_if_room(done, settings.keep_result_ms(), command);
-  add_end_of_run(backend_, name, v1::LastRun::DONE, command);
-  const keyspace::Record* const mark = record_of_task(view, kUniqueMarkPrefix, name);
-  if (mark != nullptr) command.erase_record(unique_mark_key(name));
-  // A task that an etcd client put has no mark.
-  const uint64_t unique_for_ms =
-      mark != nullptr ? decode_unique_mark(mark->value).value_or(0) : settings.unique_for_ms();
-  if (unique_for_ms > 0) add_done_timer(name, unique_for_ms, command);
-}
-
-void EndTaskOperation::add_result_if_room(const v1::Done& done, uint64_t keep_ms, CommandBuilder& command) const {
-  const TaskName name{.queue = done.queue(), .task = done.task()};
-  TaskResult result{.value = done.result()};
-  if (done.result_too_large() || result.value.size() > kResultBytesMax) result = {.state = v1::RESULT_TOO_LARGE};
-  if (!admit_output(name, result.value.size())) {
+  TaskEnd end{.record = {.value = done.result()}, .unique_for_ms = settings.unique_for_ms()};
+  if (done.result_too_large() || done.result().size() > kResultBytesMax) end.record = {.state = v1::RESULT_TOO_LARGE};
+  end.keep_ms = queues_.keep_ms_of_end(view, name.queue, settings, task, end.record.value.size());
+  if (end.keep_ms < settings.keep_result_ms()) {
     REACHED(queue_result_dropped);
-    if (result.value.empty() || !admit_output(name, 0)) return;
-    result = {.state = v1::RESULT_DROPPED};
+    end.ending = Ending::kDoneWithoutResult;
   }
-  // The drift margin stays on the time, so that a result is kept at least as long as the setting says.
-  add_result(name, result, keep_ms, command);
-}
-
-bool EndTaskOperation::admit_output(const TaskName& name, size_t bytes) const {
-  if (!backend_.has_room_for_output(name, bytes)) return false;
-  backend_.charge_output(name, bytes);
-  return true;
+  RunChanges runs(view);
+  add_task_end(view, name, task.key, end, runs, command);
+  runs.add_to(command);
+  return end.ending;
 }
 
 // The record lets the task hold back the younger ones of its key, as a retry does.
-void EndTaskOperation::add_postponement(const v1::Postpone& postpone, const keyspace::KeyValue& task,
-                                        CommandBuilder& command) const {
+Ending EndTaskOperation::add_postponement(const v1::Postpone& postpone, const keyspace::KeyValue& task,
+                                          CommandBuilder& command) const {
   const keyspace::View& view = backend_.view();
   const TaskName name{.queue = postpone.queue(), .task = postpone.task()};
   const TaskRecord before = task_record(view, name.queue, task);
   REACHED(queue_task_postponed);
   add_task_reset(view, name, command);
-  const TaskRecord record{
-      .attempts = before.attempts, .error = before.error, .is_postponed = true, .stack_trace = before.stack_trace};
+  const TaskRecord record{.attempts = before.attempts,
+                          .error = before.error,
+                          .is_postponed = true,
+                          .stack_trace = before.stack_trace,
+                          .is_superseded = before.is_superseded,
+                          .attempts_before_death = before.attempts_before_death};
   command.put_record_with_revision(task_record_key(name.queue, name.task), encode_without_revision(record));
   if (postpone.delay_ms() > 0) add_task_delay(name, &task, task_timer_ms(postpone.delay_ms()), command);
+  return Ending::kPostponed;
 }
 
-void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::KeyValue& task, bool is_owner,
-                                   CommandBuilder& command) const {
+Ending EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::KeyValue& task, bool is_owner,
+                                     CommandBuilder& command) const {
   const keyspace::View& view = backend_.view();
   const TaskName name{.queue = failed.queue(), .task = failed.task()};
   const v1::QueueSettings settings = queues_.settings_of(view, name.queue);
@@ -294,18 +263,24 @@ void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::Key
   const bool is_closed = space != nullptr && (space->is_closed || space->move.blocks_writes());
   const bool is_own_fault = !failed.was_refused() && (failed.do_not_retry() || !(is_quota_full || is_closed));
   // The worker has survived the task, so that is no suspect any more.
-  TaskRecord record{.attempts = task_record(view, name.queue, task).attempts + (is_own_fault ? 1 : 0),
-                    .error = failed.error()};
+  const TaskRecord before = task_record(view, name.queue, task);
+  TaskRecord record{.attempts = before.attempts + (is_own_fault ? 1 : 0),
+                    .error = failed.error(),
+                    .is_superseded = before.is_superseded,
+                    .attempts_before_death = before.attempts_before_death};
   const std::string_view trace = cut_stack_trace(failed.stack_trace());
   if (!trace.empty() && is_owner)
-    record.stack_trace = admit_output(name, trace.size()) ? StackTrace::kKept : StackTrace::kDropped;
+    record.stack_trace = backend_.admit_stack_trace(name, trace.size()) ? StackTrace::kKept : StackTrace::kDropped;
   const bool is_last = is_own_fault && (failed.do_not_retry() || record.attempts >= attempts_max_of(settings));
-  const bool is_dead = is_last && add_dead_letter(view, name.queue, task, record, command);
+  RunChanges runs(view);
+  const uint64_t keep_ms = is_last ? queues_.keep_ms_of_end(view, name.queue, settings, task, record.error.size()) : 0;
+  const bool is_dead = is_last && add_dead_letter(view, name.queue, task, record, keep_ms, runs, command);
   if (record.stack_trace == StackTrace::kKept) {
     const std::string queue = is_dead ? dead_letter_queue_name(name.queue) : failed.queue();
     add_stack_trace({.queue = queue, .task = name.task}, trace, command);
   }
-  if (is_dead) return add_end_of_run(backend_, name, v1::LastRun::DEAD, command);
+  runs.add_to(command);
+  if (is_dead) return Ending::kDead;
 
   const uint64_t seed = keyspace::hash_bytes(task.key, static_cast<uint64_t>(failed.token()));
   uint64_t delay_ms =
@@ -319,6 +294,7 @@ void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::Key
   add_task_reset(view, name, command);
   add_task_record(name.queue, task, record, command);
   if (delay_ms > 0) add_task_delay(name, &task, task_timer_ms(delay_ms), command);
+  return is_own_fault ? Ending::kFailed : Ending::kRefused;
 }
 
 Outcome EndTaskOperation::on_applied(const OperationContext& context, bool) {
@@ -328,7 +304,8 @@ Outcome EndTaskOperation::on_applied(const OperationContext& context, bool) {
   v1::SessionResponse out;
   v1::TaskEnded& ended = *out.mutable_task_ended();
   ended.set_revision(view.revision().value());
-  ended.set_again(find_item(view, claimed.queue, claimed.task).has_value());
+  const std::optional<keyspace::KeyValue> task = find_item(view, claimed.queue, claimed.task);
+  ended.set_again(task && !is_cancelled(view, claimed.queue, *task));
   if (context.request.has_failed() && !ended.again()) {
     // A dead letter from before the assignment is that of an earlier task with the same name.
     const std::optional<keyspace::KeyValue> dead = find_item(view, dead_letter_queue_name(claimed.queue), claimed.task);

@@ -4,6 +4,7 @@
 #include "coordination/queue/queues.h"
 #include "coordination/session/operation.h"
 #include "coordination/work/session_items.h"
+#include "coordination/work/task_endings.h"
 
 namespace conclave::coordination {
 
@@ -52,14 +53,13 @@ class EndTaskOperation final : public Operation {
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
 
  private:
-  void add_completion(const v1::Done& done, const keyspace::KeyValue& task, bool is_owner,
-                      CommandBuilder& command) const;
-  void add_result_if_room(const v1::Done& done, uint64_t keep_ms, CommandBuilder& command) const;
-  // Returns whether there is room for the output, and if so, charges it.
-  [[nodiscard]] bool admit_output(const TaskName& name, size_t bytes) const;
-  void add_postponement(const v1::Postpone& postpone, const keyspace::KeyValue& task, CommandBuilder& command) const;
-  void add_failure(const v1::Failed& failed, const keyspace::KeyValue& task, bool is_owner,
-                   CommandBuilder& command) const;
+  // These three add what follows from the report, and return how the attempt has ended.
+  [[nodiscard]] Ending add_completion(const v1::Done& done, const keyspace::KeyValue& task,
+                                      CommandBuilder& command) const;
+  [[nodiscard]] Ending add_postponement(const v1::Postpone& postpone, const keyspace::KeyValue& task,
+                                        CommandBuilder& command) const;
+  [[nodiscard]] Ending add_failure(const v1::Failed& failed, const keyspace::KeyValue& task, bool is_owner,
+                                   CommandBuilder& command) const;
 
   SessionsBackend& backend_;
   SessionItems& items_;

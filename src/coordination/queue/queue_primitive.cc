@@ -19,7 +19,7 @@ QueuePrimitive::QueuePrimitive(const SessionParts& parts, SessionItems& items)
     : options_(parts.options),
       backend_(parts.backend),
       operations_(parts.operations),
-      queues_(permission_check_of(backend_),
+      queues_(backend_, permission_check_of(backend_),
               [this](Instant now) {
                 const int64_t wall_ms = backend_.wall_milliseconds();
                 return backend_.is_near_majority(now, wall_ms) ? std::optional(wall_ms / 1000) : std::nullopt;
@@ -58,12 +58,8 @@ void QueuePrimitive::on_applied(Instant now, const keyspace::Applied& applied) {
 void QueuePrimitive::follow_events(Instant now, const keyspace::Applied& applied) {
   if (!queues_.needs_events() && !changes_reserved_keys(applied)) return;
   std::vector<SessionId> owners;
-  using enum Queues::Cause;
-  const bool has_expired_sessions = is_expiry(applied) && !applied.effects.leases_ended.empty();
-  const bool is_internal = applied.reply.header.kind == keyspace::CommandKind::kInternal;
-  const Queues::Cause cause = has_expired_sessions ? kExpiry : is_internal ? kOther : kClient;
   for (const keyspace::Version* const event : applied.events) {
-    queues_.on_event(now, *event, cause);
+    queues_.on_event(now, backend_.view(), applied, *event);
     if (event->lease() == 0 || !has_prefix(event->key->bytes(), kOwnershipKeyPrefix)) continue;
     const SessionId owner = session_of(LeaseId(event->lease()));
     if (owners.empty() || owners.back() != owner) owners.push_back(owner);
@@ -131,6 +127,18 @@ void QueuePrimitive::add_metrics(const keyspace::Store& store, Instant now, std:
     out += fmt::format("conclave_queue_failing_seconds{{queue=\"{}\"}} {:.0f}\n", escape_label(queue),
                        std::chrono::duration<double>(queues_.failing_for(now, queue)).count());
   });
+  const ResultRoom room = queues_.result_room(backend_.view());
+  const auto add_of_results = [&](std::string_view name, std::string_view help, const auto& bytes_of) {
+    add(name, help, [](const std::string& /*queue*/, const Summary& /*standing*/) {});
+    queues_.for_each([&](const std::string& queue, const Summary&) {
+      if (queues_.keeps_results(queue))
+        out += fmt::format("conclave_queue_{}{{queue=\"{}\"}} {}\n", name, escape_label(queue), bytes_of(queue));
+    });
+  };
+  add_of_results("result_bytes", "The results that a queue keeps, as the quota counts them.",
+                 [&](const std::string& queue) { return backend_.view().task_outputs().of_queue(queue).results; });
+  add_of_results("result_limit_bytes", "The results at which no more tasks of a queue start. Zero means no limit.",
+                 [&](const std::string& queue) { return room.limit_of(queue); });
   add("workers", "Sessions that take tasks from a queue.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format("conclave_queue_workers{{queue=\"{}\"}} {}\n", queue, standing.workers);
   });

@@ -43,16 +43,21 @@ void Queues::check_state(StateCheck& check) const {
     }
     check.expect_count("starts in flight", queue.starts_in_flight, started.size() - queue.running.size());
     queue.waiting.check_state(check, started);
+    check.expect(std::ranges::count(queues_with_results_due_, &*found) == (queue.may_have_results_due ? 1 : 0) &&
+                     (queue.may_have_results_due || started.empty() || queue.settings.keep_result_ms() == 0),
+                 "no room is set aside for its results");
   });
   check.begin("queues");
   check.expect_count("queues", queues_.size(), queues);
   check.expect(knows_all_owners_, "all are loaded, but the index does not know it");
   check.expect(in_flight_changes_.empty() || !pacer_.may_propose(), "changes are in flight without a command");
   check.expect_count("unprocessed losses", losses_in_entry_.size(), 0);
-  for (const auto& [queue, task] : owners_to_clean_up_) {
+  for (const auto& [queue, task] : tasks_to_clean_up_) {
     const auto found = queues_.find(queue);
-    check.expect(found != queues_.end() && found->second.running.contains(task), "the clean-up of {}/{} is left over",
-                 queue, task);
+    const std::optional<keyspace::KeyValue> key = find_item(check.view(), queue, task);
+    const bool has_stopped = key && is_cancelled(check.view(), queue, *key);
+    check.expect(found != queues_.end() && (has_stopped || found->second.running.contains(task)),
+                 "the clean-up of {}/{} is left over", queue, task);
   }
   for (const std::string& queue : streaks_to_record_) {
     check.expect(queues_.contains(queue), "the streaks of {} are left over", queue);
@@ -82,7 +87,7 @@ void Queues::check_running_tasks(StateCheck& check, const QueueMap::value_type& 
                  "task {} differs from its ownership key", name);
     const std::optional<keyspace::KeyValue> task = check.view().get(item_key(entry.first, name));
     const bool is_orphan = !task || !is_task(task) || task->create > owner.create;
-    const bool is_listed = owners_to_clean_up_.contains({entry.first, found->first});
+    const bool is_listed = tasks_to_clean_up_.contains({entry.first, found->first});
     check.expect(is_listed == is_orphan || (is_orphan && is_in_flight(entry.first, name)),
                  "the index is wrong about whether {} was deleted under its owner", name);
   });
@@ -100,6 +105,11 @@ void Queues::check_other_tasks(StateCheck& check, const QueueMap::value_type& en
   size_t ready_later = 0;
   check.for_each_key(item_key(entry.first, {}), [&](ByteView name, const keyspace::KeyValue& key) {
     if (!is_direct_task_name(name) || key.lease.is_set() || view.get(ownership_key(entry.first, name))) return;
+    if (is_cancelled(view, entry.first, key)) {
+      check.expect(tasks_to_clean_up_.contains({entry.first, std::string(name)}) || is_in_flight(entry.first, name),
+                   "the cancelled task {} is not going to be deleted", name);
+      return;
+    }
     const Task task{.created = key.create, .name = std::string(name)};
     ready_later += queue.ready_later.count(name);
     const auto loss = queue.losses.find(name);

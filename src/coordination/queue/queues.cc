@@ -9,7 +9,9 @@
 #include "coordination/queue/blame.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/schedule/schedule_records.h"
+#include "coordination/session/primitive.h"
 #include "coordination/work/pool_records.h"
+#include "coordination/work/task_attachments.h"
 
 namespace conclave::coordination {
 
@@ -36,7 +38,8 @@ void Queues::begin_rebuild() {
   last_queue_ = queues_.end();
   consumers_.clear();
   pending_changes_.clear();
-  owners_to_clean_up_.clear();
+  tasks_to_clean_up_.clear();
+  queues_with_results_due_.clear();
   queues_to_plan_.clear();
   passed_over_queues_.clear();
   rate_deadlines_.clear();
@@ -67,7 +70,8 @@ Queues::QueueMap::iterator Queues::find_queue(ByteView name) {
   return last_queue_;
 }
 
-void Queues::on_event(Instant now, const keyspace::Version& event, Cause cause) {
+void Queues::on_event(Instant now, const keyspace::View& view, const keyspace::Applied& applied,
+                      const keyspace::Version& event) {
   const ByteView key = event.key->bytes();
   if (has_prefix(key, kQueueKeyPrefix)) {
     const ByteView name = key.substr(kQueueKeyPrefix.size());
@@ -80,44 +84,41 @@ void Queues::on_event(Instant now, const keyspace::Version& event, Cause cause) 
   if (!held_runs_.empty() && event.is_tombstone()) {
     if (const ByteView prefix = run_prefix_in(name->item); !prefix.empty()) release_runs(prefix);
   }
-  if (!is_owner && !event.is_tombstone() && name->pool.ends_with(kDeadSide))
-    note_dead_letter(*name, Revision(event.mod));
   const auto found = find_queue(name->pool);
   if (found == queues_.end() || !is_item_name(name->item)) return;
   Change changed{.queue = name->pool, .task = name->item};
   (is_owner ? changed.owner_key : changed.task_key) = event.key;
   const keyspace::Version* const before = event.previous;
+  const keyspace::CommandHeader& header = applied.reply.header;
+  const TaskName task_name{.queue = name->pool, .task = name->item};
+  const bool is_deletion = event.is_tombstone() && before != nullptr;
+  if (const auto ending = is_owner && is_deletion ? ending_of_attempt(view, header, event, task_name) : std::nullopt)
+    count_attempt(now, *found, name->item, *ending, key_value_of(*before));
   if (!is_owner) {
-    if (cause == Cause::kClient && !event.is_tombstone() && event.lease() == 0) ++found->second.plain_puts;
-    changed.created = Revision(event.is_tombstone() && before != nullptr ? before->create : event.create);
-    RunningTasks& running = found->second.running;
-    if (const auto ended = event.is_tombstone() ? running.find(changed.task) : running.end(); ended != running.end())
-      ended->second.deleted_at = Revision(event.mod);
+    changed.created = Revision(is_deletion ? before->create : event.create);
+    const bool is_plain_put =
+        header.kind != keyspace::CommandKind::kInternal && !event.is_tombstone() && event.lease() == 0;
+    if (is_plain_put) ++found->second.plain_puts;
+    // A report deletes the ownership key too, and is counted with that.
+    const auto owner =
+        is_deletion && !header.session.is_set() ? find_owner(view, name->pool, name->item) : std::nullopt;
+    if (owner && owner->create > changed.created)
+      count_attempt(now, *found, name->item, ending_of_task(view, header, event, task_name), *owner);
   } else if (!event.is_tombstone()) {
-    found->second.starts.record_start(now);
-  } else if (cause == Cause::kExpiry && before != nullptr && !consumers_.is_excused(now, LeaseId(before->lease()))) {
+    if (event.version == 1) found->second.starts.record_start(now);
+  } else if (is_deletion && is_expiry(applied) && !applied.effects.leases_ended.empty() &&
+             !consumers_.is_excused(now, LeaseId(before->lease()))) {
     // The session may have lost tasks of other queues unseen, and this one would seem to have run alone.
     if (is_listing_queues_ || has_skipped_events_) return queue_change(changed);
     REACHED(queue_task_lost);
-    const std::string worker(before->value());
+    const std::string worker(owner_value_of(before->value()).worker);
     const WorkerFailures::Who lost{LeaseId(before->lease()), worker};
     const std::string task(changed.task);
     TaskLoss& loss = found->second.losses[task] = {.token = Revision(before->create)};
     losses_in_entry_[lost.lease].push_back(&loss);
     found->second.failures.on_crash(now, lost, task);
-    found->second.attempts.on_failure(now, task);
   }
   queue_change(changed);
-}
-
-// A task that has died is gone from its queue, like one that is done. Users may put dead letters too, so only one that
-// is put together with the deletion shows a failure.
-void Queues::note_dead_letter(const PoolItemName& name, Revision revision) {
-  const auto origin = queues_.find(name.pool.substr(0, name.pool.size() - kDeadSide.size()));
-  if (origin == queues_.end()) return;
-  const auto running = origin->second.running.find(name.item);
-  if (running != origin->second.running.end() && running->second.deleted_at == revision)
-    running->second.is_buried = true;
 }
 
 // Completing a task deletes two keys. Merging consecutive changes avoids reading the task twice.
@@ -150,6 +151,7 @@ void Queues::on_record(Instant now, const keyspace::View& view, ByteView key) {
       found->second.failures.set_recorded_streak(now, failing->lease, recorded_streak(view, *failing));
     return;
   }
+  if (has_prefix(key, kResultTimerPrefix)) return pay_for_result(now, view, key);
   std::optional<TaskName> name = parse_task_record_key(key, kTaskRecordPrefix);
   if (!name) name = parse_task_record_key(key, kDelayRecordPrefix);
   // Writing a timer delays no task by itself: the same command puts or releases the task, or the timer existed.
@@ -242,6 +244,7 @@ void Queues::declare_queue(Instant now, ByteView name, ByteView settings) {
   queue.starts.set_rate(queue.settings.starts_per_second());
   if (is_new && is_listing_queues_) queue.starts.assume_full(now);
   queues_to_plan_.insert(found->first);
+  note_results_due(*found);
   if (!is_new && queue.settings.running_per_key_max() == queue.waiting.running_per_key_max()) return;
   for (const LeaseId lease : consumers_.all_for(name))
     queue.failures.set_worker(now, who(lease), consumers_.at(lease).is_active());
@@ -257,7 +260,8 @@ void Queues::forget_queue(ByteView name) {
   discard_tasks(*found);
   garbage_.take(queue.ready_later);
   // Only a leader drains these two, so a follower would keep the names for ever.
-  std::erase_if(owners_to_clean_up_, [&](const auto& owner) { return owner.first == name; });
+  std::erase_if(tasks_to_clean_up_, [&](const auto& owner) { return owner.first == name; });
+  std::erase(queues_with_results_due_, &*found);
   queues_to_plan_.erase(found->first);
   streaks_to_record_.erase(found->first);
   queues_.erase(found);
@@ -329,7 +333,9 @@ void Queues::refresh_task(const keyspace::View& view, const Change& changed) {
     erase_name(queue.ready_later, name);
   }
   const bool was_delayed = erase_name(queue.delayed, name) || erase_name(queue.retrying, name);
-  if (!task || owner) {
+  const bool has_stopped = task && !owner && !is_new && is_cancelled(view, changed.queue, *task);
+  if (has_stopped) tasks_to_clean_up_.emplace(found->first, name);
+  if (!task || owner || has_stopped) {
     erase_name(queue.ready_later, name);
     if (key) queue.waiting.remove(created, name);
   } else if (is_delayed(view, changed.queue, *task)) {
@@ -359,54 +365,97 @@ void Queues::refresh_owner(const keyspace::View& view, QueueMap::value_type& ent
                            const std::optional<keyspace::KeyValue>& owner) {
   Queue& queue = entry.second;
   const bool is_known = had != queue.running.end() && owner && had->second.token == owner->create;
-  if (had != queue.running.end() && !is_known) {
-    count_outcome(view, entry, *had, task);
-    remove_running_task(queue, had);
-  }
+  if (had != queue.running.end() && !is_known) remove_running_task(queue, had);
   if (owner && !is_known) {
     const TaskRecord record = task ? task_record(view, entry.first, *task) : TaskRecord();
     const uint32_t limit = enforced_runs_among_max(record);
-    RunningTask running{.lease = owner->lease,
-                        .token = owner->create,
-                        .runs_among_max = limit,
-                        .attempts = record.attempts,
-                        .seen_at = view.index(),
-                        .worker = std::string(owner->value)};
-    const auto added = queue.running.emplace(name, std::move(running)).first;
+    const RunningTask running{.lease = owner->lease, .token = owner->create, .runs_among_max = limit};
+    const auto added = queue.running.emplace(name, running).first;
     added->second.by_token =
         queue.running_by_token.emplace_hint(queue.running_by_token.end(), owner->create, added->first);
     queue.waiting.on_started(name, owner->create);
+    note_results_due(entry);
     consumers_.add_task(view, owner->lease, limit, !queue.is_loaded);
   }
   // Only servers can write an ownership key, so it stays when a user deletes or recreates the task.
   if (owner && (!task || task->create > owner->create)) {
-    owners_to_clean_up_.emplace(entry.first, name);
-  } else if (!owners_to_clean_up_.empty()) {
-    owners_to_clean_up_.erase({entry.first, std::string(name)});
+    tasks_to_clean_up_.emplace(entry.first, name);
+  } else if (!tasks_to_clean_up_.empty()) {
+    tasks_to_clean_up_.erase({entry.first, std::string(name)});
   }
 }
 
-// A task that was given back, postponed or refused by the cluster counts neither way.
-void Queues::count_outcome(const keyspace::View& view, QueueMap::value_type& entry,
-                           const RunningTasks::value_type& ended, const std::optional<keyspace::KeyValue>& task) {
-  const auto& [name, running] = ended;
-  WorkerFailures& failures = entry.second.failures;
-  const WorkerFailures::Who worker{running.lease, running.worker};
+// A task that was given back, postponed, cancelled or refused by the cluster counts neither way.
+void Queues::count_attempt(Instant now, QueueMap::value_type& entry, ByteView task, Ending ending,
+                           const keyspace::KeyValue& owner) {
+  Queue& queue = entry.second;
   // A handler may put its own task again, for the next run.
-  const bool is_over = !task || task->mod > running.token;
-  bool has_failed = is_over && running.is_buried;
-  if (!is_over && written_at(view, task_record_key(entry.first, name)) > running.seen_at && view.lease(running.lease)) {
-    const TaskRecord record = task_record(view, entry.first, *task);
-    has_failed = !record.is_postponed && record.attempts > running.attempts;
+  const bool has_succeeded = is_done(ending) || ending == Ending::kReplaced;
+  const bool has_failed = ending == Ending::kFailed || ending == Ending::kDead;
+  const bool is_lost = ending == Ending::kLost && !consumers_.is_excused(now, owner.lease);
+  if (!has_succeeded && !has_failed && !is_lost) return;
+  if (!backend_.is_up_to_date(now)) {
+    queue.attempts.on_undated_attempt(now);
+  } else if (has_succeeded) {
+    queue.attempts.on_success(now);
+  } else {
+    queue.attempts.on_failure(now, task);
   }
-  if (has_failed) {
-    failures.on_failure(changed_at_, worker, name);
-    entry.second.attempts.on_failure(changed_at_, name);
-  } else if (is_over) {
-    failures.on_success(changed_at_, worker);
-    entry.second.attempts.on_success(changed_at_);
-  }
+  const std::string name(owner_value_of(owner.value).worker);
+  const WorkerFailures::Who worker{owner.lease, name};
+  if (has_succeeded) queue.failures.on_success(now, worker);
+  if (has_failed) queue.failures.on_failure(now, worker, std::string(task));
   note_streaks(entry);
+}
+
+// ---- Results ----
+
+bool Queues::keeps_results(ByteView queue) const {
+  const auto found = queues_.find(queue);
+  return found != queues_.end() && found->second.settings.keep_result_ms() > 0;
+}
+
+void Queues::note_results_due(QueueMap::value_type& entry) {
+  if (entry.second.settings.keep_result_ms() > 0 && !std::exchange(entry.second.may_have_results_due, true))
+    queues_with_results_due_.push_back(&entry);
+}
+
+ResultRoom Queues::result_room(const keyspace::View& view) const {
+  ResultRoom room(view, backend_.cluster_quota());
+  for (const QueueMap::value_type* const entry : queues_with_results_due_) {
+    const auto& [name, queue] = *entry;
+    const size_t running = queue.running.size() + queue.starts_in_flight;
+    if (running > 0 && queue.settings.keep_result_ms() > 0) room.reserve(name, running);
+  }
+  return room;
+}
+
+uint64_t Queues::keep_ms_of_end(const keyspace::View& view, ByteView queue, const v1::QueueSettings& settings,
+                                const keyspace::KeyValue& task, size_t value_bytes) const {
+  if (settings.keep_result_ms() == 0 || backend_.is_out_of_room()) return 0;
+  const bool fits = !backend_.cluster_quota().is_full ||
+                    ResultRoom(view, backend_.cluster_quota()).fits_into_full_cluster(queue, task, value_bytes);
+  return fits ? settings.keep_result_ms() : 0;
+}
+
+bool Queues::has_room_to_start(const keyspace::View& view, const ResultRoom& room, const QueueMap::value_type& entry) {
+  const auto& [name, queue] = entry;
+  if (room.may_start(name)) return true;
+  const Task* const next = queue.waiting.next(Backlog::Kind::kFresh, Backlog::Kind::kSuspect).task;
+  const std::optional<keyspace::KeyValue> task = next == nullptr ? std::nullopt : find_item(view, name, next->name);
+  return task && room.may_start_to_free_room(name, *task);
+}
+
+void Queues::pay_for_result(Instant now, const keyspace::View& view, ByteView record_key) {
+  const keyspace::Namespace* const space = leader_term_ == Term() ? nullptr : view.namespaces().of_record(record_key);
+  if (space == nullptr || space->limit(keyspace::Limit::kWriteRate) == 0) return;
+  const keyspace::Record* const record = view.system_record(record_key);
+  const std::optional<TimerRecord> timer = record == nullptr ? std::nullopt : decode_timer(record->value);
+  // The leader writes a result a second time when it starts its timer.
+  if (!timer || timer->is_started) return;
+  RateLimit& rate = result_rates_[space->id];
+  rate.set(space->limit(keyspace::Limit::kWriteRate));
+  rate.pay(now, timer->payload.size());
 }
 
 void Queues::note_streaks(QueueMap::value_type& entry) {

@@ -33,10 +33,12 @@
 #include "coordination/queue/backlog.h"
 #include "coordination/queue/blame.h"
 #include "coordination/queue/consumers.h"
+#include "coordination/queue/result_room.h"
 #include "coordination/queue/start_window.h"
 #include "coordination/work/may_work.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
+#include "coordination/work/task_endings.h"
 #include "coordination/work/worker_failures.h"
 #include "keyspace/common/digest.h"
 #include "keyspace/interface.h"
@@ -50,8 +52,8 @@ class Queues {
   // Returns the Unix seconds, if a majority's clocks agree with them. Only the runs of schedules need that.
   using AgreedTime = std::function<std::optional<int64_t>(Instant now)>;
 
-  Queues(WorkerPermissionCheck may_work, AgreedTime agreed_time)
-      : may_work_(std::move(may_work)), agreed_time_(std::move(agreed_time)) {}
+  Queues(const SessionsBackend& backend, WorkerPermissionCheck may_work, AgreedTime agreed_time)
+      : backend_(backend), may_work_(std::move(may_work)), agreed_time_(std::move(agreed_time)) {}
 
   // ---- The index ----
   // Clears the index. work() then reloads it in batches, and entries may be applied between batches.
@@ -64,10 +66,9 @@ class Queues {
     changed_at_ = now;
     revision_times_.record_revision(now, revision);
   }
-  // What an entry is: a request of etcd's API, one that expired or killed sessions, or any other.
-  enum class Cause : uint8_t { kClient, kExpiry, kOther };
-  // Queues the task that the event changed.
-  void on_event(Instant now, const keyspace::Version& event, Cause cause);
+  // Queues the task that the event changed, and counts the attempt that it has ended.
+  void on_event(Instant now, const keyspace::View& view, const keyspace::Applied& applied,
+                const keyspace::Version& event);
   void on_record(Instant now, const keyspace::View& view, ByteView key);
   void on_outage(Instant now) { consumers_.on_outage(now); }
   [[nodiscard]] bool has_work() const { return !pending_changes_.empty() || is_loading() || !garbage_.empty(); }
@@ -91,7 +92,7 @@ class Queues {
   [[nodiscard]] Instant next_deadline() const;
   void tick(Instant now) { pacer_.tick(now); }
   [[nodiscard]] bool has_decisions() const {
-    return may_propose() && (!queues_to_plan_.empty() || !owners_to_clean_up_.empty() || !streaks_to_record_.empty() ||
+    return may_propose() && (!queues_to_plan_.empty() || !tasks_to_clean_up_.empty() || !streaks_to_record_.empty() ||
                              may_have_no_queue_);
   }
 
@@ -123,6 +124,12 @@ class Queues {
     std::string_view message;
   };
   [[nodiscard]] WaitReason wait_reason(Instant now, const keyspace::View& view, const std::string& name) const;
+  // It has room set aside for the tasks that run now.
+  [[nodiscard]] ResultRoom result_room(const keyspace::View& view) const;
+  // Returns how long the end record of a task that has run is to be kept, which is zero if there is no room for it.
+  [[nodiscard]] uint64_t keep_ms_of_end(const keyspace::View& view, ByteView queue, const v1::QueueSettings& settings,
+                                        const keyspace::KeyValue& task, size_t value_bytes) const;
+  [[nodiscard]] bool keeps_results(ByteView queue) const;
   [[nodiscard]] WorkerTroubles workers_set_aside(Instant now, const std::string& queue) const;
   // These two are as in AttemptHistory. The queue must exist.
   [[nodiscard]] Duration failing_for(Instant now, const std::string& queue) const;
@@ -143,11 +150,6 @@ class Queues {
     Revision token;
     TasksByToken::iterator by_token;
     uint32_t runs_among_max = 0;
-    uint32_t attempts = 0;  // the failed ones before this
-    LogIndex seen_at;       // a record of the task that is newer tells how this attempt ended
-    std::string worker;
-    Revision deleted_at;     // of the task's key, if that is gone
-    bool is_buried = false;  // its dead letter was put at that revision
   };
   using RunningTasks = std::unordered_map<std::string, RunningTask, keyspace::KeyHash, std::equal_to<>>;
   struct Queue {
@@ -167,6 +169,7 @@ class Queues {
     size_t starts_in_flight = 0;
     uint64_t plain_puts = 0;
     bool is_loaded = false;
+    bool may_have_results_due = false;  // it is in queues_with_results_due_
     // Returns why none of the waiting tasks may start, on any worker. It is empty if one may.
     [[nodiscard]] WaitReason why_none_starts(Instant now) const;
   };
@@ -211,10 +214,11 @@ class Queues {
   void refresh_task(const keyspace::View& view, const Change& changed);
   void refresh_owner(const keyspace::View& view, QueueMap::value_type& entry, ByteView name, RunningTasks::iterator had,
                      const std::optional<keyspace::KeyValue>& task, const std::optional<keyspace::KeyValue>& owner);
-  void note_dead_letter(const PoolItemName& name, Revision revision);
-  // Counts the attempt for or against its consumer. `task` is the task as it is now.
-  void count_outcome(const keyspace::View& view, QueueMap::value_type& entry, const RunningTasks::value_type& ended,
-                     const std::optional<keyspace::KeyValue>& task);
+  // Counts the attempt for or against its consumer. `owner` is the ownership key that it ran under.
+  void count_attempt(Instant now, QueueMap::value_type& entry, ByteView task, Ending ending,
+                     const keyspace::KeyValue& owner);
+  void note_results_due(QueueMap::value_type& entry);
+  void pay_for_result(Instant now, const keyspace::View& view, ByteView record_key);
   void note_streaks(QueueMap::value_type& entry);
   void remove_running_task(Queue& queue, RunningTasks::iterator task);
   void declare_queue(Instant now, ByteView name, ByteView settings);
@@ -238,12 +242,16 @@ class Queues {
   }
   [[nodiscard]] std::optional<std::string> drop_abandoned_takes(Instant now) const;
   [[nodiscard]] std::optional<std::string> build_assignments(Instant now, const keyspace::View& view);
-  void clean_up_owners(Command& out);
+  void clean_up_tasks(Command& out);
   // Returns whether it has added anything to the command.
   [[nodiscard]] bool record_streaks(Command& out);
   void assign_in_turns(Command& out);
   // Returns whether the queue has a task that its limits allow to start. If only a rate does not, it sets a deadline.
-  [[nodiscard]] bool may_start(const Command& out, const QueueMap::value_type& entry);
+  [[nodiscard]] bool may_start(Command& out, const QueueMap::value_type& entry);
+  // Returns when a task may start as far as the room and the write rate for its result are concerned.
+  [[nodiscard]] Instant results_allow_start_at(Command& out, const QueueMap::value_type& waiting);
+  [[nodiscard]] static bool has_room_to_start(const keyspace::View& view, const ResultRoom& room,
+                                              const QueueMap::value_type& entry);
   // Returns null unless the queue's namespace has a read rate.
   [[nodiscard]] RateLimit* delivery_rate_of(const keyspace::View& view, const std::string& queue);
   [[nodiscard]] Choice choose_for_set_aside(LeaseId lease, QueueMap::value_type& entry, const Command& out);
@@ -270,12 +278,16 @@ class Queues {
   std::deque<PendingChange> pending_changes_;
   // The losses of the current entry by session. Their `tasks` are known only after its last event.
   std::map<LeaseId, std::vector<TaskLoss*>> losses_in_entry_;
-  bool has_skipped_events_ = false;                                   // of the entry that is being applied
-  std::set<std::pair<std::string, std::string>> owners_to_clean_up_;  // ownership keys whose task was deleted
+  bool has_skipped_events_ = false;  // of the entry that is being applied
+  // The ownership keys whose task was deleted, and the cancelled tasks whose worker has stopped.
+  std::set<std::pair<std::string, std::string>> tasks_to_clean_up_;
+  // The queues that keep results and may have running tasks. Most queues are idle, and a command must not visit them.
+  std::vector<QueueMap::value_type*> queues_with_results_due_;
   RevisionTimes revision_times_;
   Instant changed_at_{};  // of the last entry or slice of work
   Garbage garbage_;
 
+  const SessionsBackend& backend_;
   WorkerPermissionCheck may_work_;
   AgreedTime agreed_time_;
   std::set<std::pair<std::string, std::string>> held_runs_;  // a task of each held line, and its queue
@@ -289,6 +301,8 @@ class Queues {
   std::set<std::string, KeyLess> passed_over_queues_;     // queues that a consumer with room has passed over
   // Pacing the assignments, and not the messages, delays nothing else on a worker's stream.
   std::map<keyspace::NamespaceId, RateLimit> delivery_rates_;
+  // Results get the write rate once more, or a producer that waits for the rate would keep its own tasks from starting.
+  std::map<keyspace::NamespaceId, RateLimit> result_rates_;
   std::map<keyspace::NamespaceId, std::string> last_served_queues_;
   keyspace::NamespaceId last_served_namespace_;
   std::string next_queue_to_clean_up_;

@@ -62,10 +62,15 @@ class RetryTasksCall final : public PassCall<v1::RetryTasks, v1::TasksRetried> {
     std::vector<std::string> tasks{request().task()};
     if (!is_one) tasks = are_dead ? next_dead_tasks(next.cursor, settings) : next_failed_tasks(next.cursor);
     const int64_t before = next.counts.tasks();
+    const std::string dead_queue = dead_letter_queue_name(queue());
     for (const std::string& task : tasks) {
       const TaskName name{.queue = queue(), .task = task};
-      const RetryResult result = are_dead ? add_dead_task_retry(state, name, settings.unique_for_ms(), command)
-                                          : add_failed_task_retry(state, name, command);
+      // A later task of that name may have succeeded, and its work must not be repeated with the old value.
+      const std::optional<keyspace::KeyValue> letter =
+          are_dead && !is_one ? find_item(state, dead_queue, task) : std::nullopt;
+      const RetryResult result = letter && is_superseded(state, dead_queue, *letter) ? RetryResult::kBlocked
+                                 : are_dead ? add_dead_task_retry(state, name, settings.unique_for_ms(), command)
+                                            : add_failed_task_retry(state, name, command);
       if (result == RetryResult::kRetried) next.counts.set_tasks(next.counts.tasks() + 1);
       if (result == RetryResult::kBlocked) next.counts.set_skipped(next.counts.skipped() + 1);
     }

@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "coordination/common/sessions_backend.h"
 #include "coordination/queue/queue_call.h"
 #include "coordination/queue/queue_calls.h"
 #include "coordination/queue/queue_commands.h"
@@ -122,16 +123,39 @@ class CancelTaskCall final : public TaskCall<v1::CancelTask> {
     if (!found) return fail_without_task();
     const v1::TaskDescription description = describe_task(host(), found->queue, found->key);
     cancelled_.set_state(found->is_dead ? v1::DEAD : description.state());
-    const std::string owner = ownership_key(found->queue, request().task());
+    const keyspace::KeyspaceView state = view();
+    const std::string owner_key = ownership_key(found->queue, request().task());
+    const std::optional<keyspace::KeyValue> owner = state.get(owner_key);
     CommandBuilder command;
-    command.if_mod_revision(found->key.key, found->key.mod).if_create_revision(owner, Revision(description.token()));
-    require_tasks(view(), found->queue, command);
-    add_task_deletion(view(), found->queue, found->key, command);
+    command.if_mod_revision(found->key.key, found->key.mod)
+        .if_create_revision(owner_key, Revision(description.token()));
+    require_tasks(state, found->queue, command);
+    const v1::QueueSettings settings = queues().settings_of(state, found->queue);
+    // A server of 0.7 would take the deletion of both keys for a worker's report that the task is done.
+    const bool is_running = owner && owner->create > found->key.create && has_end_records(state);
+    if (is_running && must_wait_for_worker(*found, settings)) {
+      add_task_stop(state, found->queue, found->key, *owner, command);
+    } else {
+      // Only a start sets room aside. Thousands of cancelled timeouts would hold back the namespace's other queues.
+      const uint64_t keep_ms = is_running ? queues().keep_ms_of_end(state, found->queue, settings, found->key, 0) : 0;
+      add_task_deletion(state, found->queue, found->key, keep_ms, command);
+      if (is_running) erase_as(Ending::kCancelled, owner_key, command);
+    }
     write_command(command.build());
   }
   void done() override { answer(cancelled_.SerializeAsString()); }
 
  private:
+  // Otherwise the next task would start beside the cancelled one, against a limit. A second Cancel does not wait, and
+  // nothing starts in a namespace that is being moved.
+  [[nodiscard]] bool must_wait_for_worker(const FoundTask& task, const v1::QueueSettings& settings) {
+    const keyspace::KeyspaceView state = view();
+    const keyspace::Namespace* const space = state.namespaces().of_name(task.queue);
+    if (is_cancelled(state, task.queue, task.key) || (space != nullptr && space->move.blocks_writes())) return false;
+    return settings.running_max() > 0 || settings.running_per_key_max() > 0 ||
+           RunChanges(state).runs_alone({.queue = task.queue, .task = request().task()});
+  }
+
   v1::TaskCancelled cancelled_;
 };
 

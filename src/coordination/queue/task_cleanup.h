@@ -1,6 +1,9 @@
 // Erases the records of tasks that were deleted or put again. Any etcd client can do that, also in a queue that is not
 // declared, so the records cannot go in the same command. Nothing depends on how soon they go: a record that does not
-// apply to its task is ignored (queue_records.h).
+// apply to its task is ignored (task_records.h).
+//
+// It also marks the dead letters whose name is in use again, and shortens the results of a queue whose keep_result was
+// lowered.
 //
 // Every server finds such records, so that a new leader need not search. Only the leader proposes their erasure.
 #pragma once
@@ -17,14 +20,17 @@
 
 #include "coordination/common/command_builder.h"
 #include "coordination/common/decision_pacer.h"
+#include "coordination/queue/queues.h"
 #include "coordination/session/primitive.h"
+#include "coordination/timer/timers.h"
 #include "coordination/work/queue_records.h"
+#include "coordination/work/task_attachments.h"
 
 namespace conclave::coordination {
 
 class TaskCleanup final : public Primitive {
  public:
-  explicit TaskCleanup(const SessionParts& parts);
+  TaskCleanup(const SessionParts& parts, const Queues& queues, const Timers& timers);
   [[nodiscard]] bool has_records_in(ByteView queue) const { return queues_with_records_.contains(queue); }
   // Checks all records of one queue again.
   void reload(ByteView queue);
@@ -47,9 +53,16 @@ class TaskCleanup final : public Primitive {
   void check(const TaskName& name);
   // Returns false if the task's records need no change.
   [[nodiscard]] bool add_cleanup(const TaskName& name, CommandBuilder& command) const;
+  [[nodiscard]] bool add_shortening(const TaskName& name, CommandBuilder& command) const;
+  [[nodiscard]] bool add_superseded_mark(const TaskName& name, const keyspace::KeyValue& task,
+                                         CommandBuilder& command) const;
+  void on_declaration(const keyspace::Version& event);
 
   const CoordinatorOptions& options_;
   SessionsBackend& backend_;
+  const Queues& queues_;
+  const Timers& timers_;
+  Instant now_;  // of the current slice of work or proposal
   // The keys of other queues cost only a look-up here.
   std::set<std::string, std::less<>> queues_with_records_;
   std::set<std::string> queues_with_fewer_records_;

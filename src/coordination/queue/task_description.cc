@@ -5,6 +5,7 @@
 #include <map>
 #include <utility>
 
+#include "base/key_layout.h"
 #include "coordination/queue/blame.h"
 #include "coordination/timer/timers.h"
 #include "coordination/work/pool_records.h"
@@ -30,7 +31,7 @@ v1::TaskDescription describe_with_values(InspectionHost& host, const FoundTask& 
 }
 
 std::optional<v1::TaskDescription> describe_done(InspectionHost& host, const TaskName& name,
-                                                 const std::optional<TaskResult>& result) {
+                                                 const std::optional<EndRecord>& result) {
   const keyspace::KeyspaceView view(host.keyspace());
   v1::TaskDescription done;
   done.set_task(std::string(name.task));
@@ -45,8 +46,38 @@ std::optional<v1::TaskDescription> describe_done(InspectionHost& host, const Tas
   if (result) {
     done.set_result_state(result->state);
     done.set_result(std::string(result->value));
+    done.set_attempts(result->attempts);
   }
   return done;
+}
+
+// Without room for an end record, only the statement of the task's deletion tells, until the history is compacted.
+std::optional<EndRecord> end_of(InspectionHost& host, const TaskName& name) {
+  if (auto record = find_end_record(keyspace::KeyspaceView(host.keyspace()), name)) return record;
+  const keyspace::Key* const key = host.keyspace().store().tree().find(item_key(name.queue, name.task));
+  if (key == nullptr || stated_ending_of(*key) != Ending::kDoneWithoutResult) return std::nullopt;
+  return EndRecord{.state = v1::RESULT_DROPPED};
+}
+
+std::optional<v1::TaskDescription> describe_latest(InspectionHost& host, const TaskName& name) {
+  const keyspace::KeyspaceView view(host.keyspace());
+  const std::optional<FoundTask> found = find_task(view, name);
+  if (found && !found->is_dead) {
+    v1::TaskDescription task = describe_with_values(host, *found);
+    return task.stopping() && task.state() != v1::RUNNING ? std::nullopt : std::optional(std::move(task));
+  }
+  const std::optional<EndRecord> end = end_of(host, name);
+  if (end && end->ending == Ending::kCancelled) return std::nullopt;
+  if (end && end->ending == Ending::kDone) return describe_done(host, name, end);
+  const bool has_dead_letter = found && !is_superseded(view, found->queue, found->key);
+  if (!end) return has_dead_letter ? describe_with_values(host, *found) : describe_done(host, name, std::nullopt);
+  // A worker on QUEUE.dead may have taken the dead letter, or have failed it with an error of its own.
+  v1::TaskDescription dead = has_dead_letter ? describe_with_values(host, *found) : v1::TaskDescription();
+  dead.set_task(std::string(name.task));
+  dead.set_state(v1::DEAD);
+  dead.set_attempts(end->attempts);
+  dead.set_error(std::string(end->value));
+  return dead;
 }
 
 }  // namespace
@@ -69,13 +100,14 @@ v1::TaskDescription describe_task(InspectionHost& host, ByteView queue, const ke
   const TaskRecord record = found.value_or(TaskRecord());
   v1::TaskDescription task;
   task.set_task(std::string(name));
-  task.set_attempts(record.attempts);
+  task.set_attempts(record.attempts_before_death + record.attempts);
+  task.set_stopping(record.is_cancelled);
   task.set_error(record.error);
   task.set_runs_among_max(enforced_runs_among_max(record));
   task.set_payload_bytes(static_cast<int64_t>(key.value.size()));
   if (const auto owner = view.get(ownership_key(queue, name))) {
     task.set_state(v1::RUNNING);
-    task.set_worker(std::string(owner->value));
+    task.set_worker(std::string(owner_value_of(owner->value).worker));
     task.set_token(owner->create.value());
     task.set_session(owner->lease.value());
     task.set_for_ms(to_milliseconds(host.queues().age_of(host.now(), owner->create)));
@@ -88,14 +120,16 @@ v1::TaskDescription describe_task(InspectionHost& host, ByteView queue, const ke
 }
 
 std::optional<v1::TaskDescription> describe_in_full(InspectionHost& host, const TaskName& name) {
-  const keyspace::KeyspaceView view(host.keyspace());
-  // A result that applies is newer than any dead letter of that name.
-  const std::optional<TaskResult> result = find_result(view, name);
-  const std::optional<FoundTask> found = result ? std::nullopt : find_task(view, name);
-  std::optional<v1::TaskDescription> task =
-      found ? describe_with_values(host, *found) : describe_done(host, name, result);
+  std::optional<v1::TaskDescription> task = describe_latest(host, name);
   if (task && !host.check_caller().may_read_below(name.queue)) hide_values(*task);
   return task;
+}
+
+bool was_cancelled(const keyspace::View& view, const TaskName& name) {
+  if (const std::optional<keyspace::KeyValue> task = find_item(view, name.queue, name.task))
+    return is_cancelled(view, name.queue, *task);
+  const std::optional<EndRecord> end = find_end_record(view, name);
+  return end && end->ending == Ending::kCancelled;
 }
 
 std::vector<v1::ErrorCount> commonest_errors(const keyspace::View& view, ByteView queue) {

@@ -23,8 +23,10 @@ struct FoundTask {
 
 // Returns what a list shows of the task.
 [[nodiscard]] v1::TaskDescription describe_task(InspectionHost& host, ByteView queue, const keyspace::KeyValue& key);
-// Returns all that the caller may see of the latest task of that name, or nullopt if nothing is known of one.
+// Says what has become of the latest task of that name. It takes the first of: the task's key, its end record, its dead
+// letter unless the name has been used since, and its remembered name. It hides what the caller may not read.
 [[nodiscard]] std::optional<v1::TaskDescription> describe_in_full(InspectionHost& host, const TaskName& name);
+[[nodiscard]] bool was_cancelled(const keyspace::View& view, const TaskName& name);
 // Removes what only those may see who may read the queue.
 // As QueueDescription.errors. Check the caller's permission first.
 [[nodiscard]] std::vector<v1::ErrorCount> commonest_errors(const keyspace::View& view, ByteView queue);

@@ -35,6 +35,13 @@ Queues::WaitReason Queues::wait_reason(Instant now, const keyspace::View& view, 
 
   if (const WaitReason why = queue.why_none_starts(now); !why.reason.empty()) return why;
 
+  const bool keeps_results = queue.settings.keep_result_ms() > 0;
+  if (keeps_results && !has_room_to_start(view, result_room(view), *found)) {
+    return {"RESULTS_FULL",
+            "there is no room for more results until some expire or running tasks end: raise the quota, or lower "
+            "--keep-result"};
+  }
+
   std::erase_if(with_places, [this](LeaseId lease) { return consumers_.at(lease).is_away; });
   if (with_places.empty()) return {"DISCONNECTED", "the workers with free places have lost their connections"};
   const auto has_suspect = [this](const std::string& other) {
@@ -51,13 +58,15 @@ Queues::WaitReason Queues::wait_reason(Instant now, const keyspace::View& view, 
     return {"SET_ASIDE",
             "the workers with free places are set aside: each rests for up to a minute after a failure, and takes "
             "last attempts one at a time, up to ten minutes apart"};
-  // Only the leader knows the last two causes, so other servers see just that the next task is not assigned.
+  // Only the leader knows the remaining causes, so other servers see just that the next task is not assigned.
   const Task* const next = queue.waiting.next(kFresh, kSuspect).task;
   if (now < next->ready_at + std::chrono::seconds(1)) return {};
   const keyspace::Namespace* const space = view.namespaces().of_name(name);
   if (!run_prefix_in(next->name).empty()) return kWaitsForSchedule;
   if (space != nullptr && space->limit(keyspace::Limit::kReadRate) != 0)
     return {"RATE", "tasks are handed out no faster than the namespace's read rate"};
+  if (space != nullptr && space->limit(keyspace::Limit::kWriteRate) != 0 && keeps_results)
+    return {"RATE", "results are written no faster than the namespace's write rate"};
   return {};
 }
 

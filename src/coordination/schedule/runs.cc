@@ -91,7 +91,7 @@ bool drop_unstarted_run(const keyspace::View& view, ByteView name, int64_t now, 
   if (!task || from == 0 || now < start_deadline_of(definition, from)) return false;
   REACHED(schedule_run_dropped);
   // Its start would have written the progress, so that guards against a worker.
-  command.if_mod_revision(task->key, task->mod).erase(task->key);
+  erase_as(Ending::kDropped, task->key, command.if_mod_revision(task->key, task->mod));
   count_skipped(v1::SkippedRuns::NOT_STARTED, 1, instant, progress);
   if (task->key == progress.last_task) progress.tracking.last_end = v1::LastRun::DROPPED;
   pass_unstarted_run(instant, progress);
@@ -138,24 +138,33 @@ void RunChanges::on_start(const TaskName& task) {
   run.schedule->is_changed = true;
 }
 
-bool RunChanges::on_end(const TaskName& task, v1::LastRun::State end) {
+void RunChanges::on_end(const TaskName& task, Ending ending) {
   const Run run = find(task);
-  if (run.schedule == nullptr || is_in_closed_namespace(view_, run.name.schedule)) return false;
+  if (run.schedule == nullptr || is_in_closed_namespace(view_, run.name.schedule)) return;
   RunTracking& tracking = run.schedule->stored.progress.tracking;
   const RunTracking before = tracking;
-  if (run.is_last) tracking.last_end = end;
-  if (end == v1::LastRun::DEAD) ++tracking.failed_in_a_row;
-  if (end == v1::LastRun::DONE) tracking.failed_in_a_row = 0;
-  if (tracking == before) return false;
-  run.schedule->is_changed = true;
-  return true;
+  const bool is_dead = ending == Ending::kDead;
+  if (run.is_last)
+    tracking.last_end = is_done(ending) ? v1::LastRun::DONE : is_dead ? v1::LastRun::DEAD : v1::LastRun::CANCELLED;
+  if (is_dead) ++tracking.failed_in_a_row;
+  if (is_done(ending)) tracking.failed_in_a_row = 0;
+  if (tracking != before) run.schedule->is_changed = true;
+}
+
+bool RunChanges::runs_alone(const TaskName& task) {
+  const Run run = find(task);
+  return run.schedule != nullptr && !run.schedule->stored.definition.allows_overlap;
+}
+
+bool RunChanges::has_changes() const {
+  return std::ranges::any_of(schedules_, [](const auto& each) { return each.second.is_changed; });
 }
 
 void RunChanges::on_deleted_under_worker(const TaskName& task) {
   const Run run = find(task);
   if (run.schedule == nullptr) return;
   if (!run.is_last || run.schedule->stored.progress.tracking.last_end != v1::LastRun::CANCELLED)
-    on_end(task, v1::LastRun::DONE);
+    on_end(task, Ending::kDone);
 }
 
 void RunChanges::add_to(CommandBuilder& command) const {

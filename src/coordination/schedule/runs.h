@@ -11,6 +11,7 @@
 #include "coordination/common/command_builder.h"
 #include "coordination/schedule/schedule_records.h"
 #include "coordination/work/queue_records.h"
+#include "coordination/work/task_endings.h"
 
 namespace conclave::coordination {
 
@@ -38,10 +39,14 @@ class RunChanges {
   // `now` is in Unix seconds, and unset if the leader cannot trust its clock.
   [[nodiscard]] bool may_start(const TaskName& task, std::optional<int64_t> now);
   void on_start(const TaskName& task);
-  // `end` is DONE, DEAD or CANCELLED. Returns whether that changes a progress.
-  bool on_end(const TaskName& task, v1::LastRun::State end);
-  // The task was deleted while it ran: by the transaction that completed it, unless it was cancelled.
+  // The task is done, dead or cancelled.
+  void on_end(const TaskName& task, Ending ending);
+  // The task was deleted while it ran, by the transaction that completed it. Below feature level 13, a cancelled task
+  // leaves its ownership key too.
   void on_deleted_under_worker(const TaskName& task);
+  // Returns whether the task is a run that must not overlap the others of its schedule.
+  [[nodiscard]] bool runs_alone(const TaskName& task);
+  [[nodiscard]] bool has_changes() const;
   void add_to(CommandBuilder& command) const;
 
  private:

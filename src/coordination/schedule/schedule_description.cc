@@ -53,6 +53,11 @@ void describe_past(const Result<calendar::Recurrence>& recurrence, const Schedul
                    v1::ScheduleDescription& out) {
   if (progress.last_run != 0) *out.mutable_last() = schedule_time(recurrence, progress.last_run);
   out.set_last_task(progress.last_task);
+  const std::optional<PoolItemName> task = parse_item_key(progress.last_task);
+  if (const std::optional<RunName> run = task ? parse_run_name(task->item) : std::nullopt) {
+    v1::ScheduleTime& time = *out.mutable_last_run()->mutable_time() = schedule_time(recurrence, run->instant);
+    if (run->is_manual) time.set_note("by hand");
+  }
   out.set_runs(progress.runs);
   out.set_manual_runs(progress.manual_runs);
   out.set_failed_in_a_row(progress.tracking.failed_in_a_row);

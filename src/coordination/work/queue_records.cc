@@ -16,6 +16,7 @@ constexpr uint8_t kFormatVersion = 1;
 constexpr uint8_t kLevel6FormatVersion = 2;
 constexpr uint8_t kLevel10FormatVersion = 3;
 constexpr uint8_t kLevel12FormatVersion = 4;
+constexpr uint8_t kLevel13FormatVersion = 5;
 constexpr std::string_view kNulSeparator("\0", 1);
 
 // Returns whether a record with this create revision applies to the task.
@@ -123,7 +124,14 @@ std::string encode_without_revision(const TaskRecord& record) {
   std::string out;
   ByteWriter writer(out);
   const bool has_trace = record.stack_trace != StackTrace::kNone;
-  if (has_trace || record.shared_loss_count > 0 || record.is_postponed) {
+  if (record.is_cancelled || record.is_superseded || record.attempts_before_death > 0) {
+    writer.fixed(kLevel13FormatVersion);
+    writer.varint(record.shared_loss_count);
+    writer.fixed(static_cast<uint8_t>(record.is_postponed ? 1 : 0));
+    writer.fixed(static_cast<uint8_t>(record.stack_trace));
+    writer.fixed(static_cast<uint8_t>((record.is_cancelled ? 1U : 0U) | (record.is_superseded ? 2U : 0U)));
+    writer.varint(record.attempts_before_death);
+  } else if (has_trace || record.shared_loss_count > 0 || record.is_postponed) {
     writer.fixed(has_trace ? kLevel12FormatVersion : kLevel10FormatVersion);
     writer.varint(record.shared_loss_count);
     writer.fixed(static_cast<uint8_t>(record.is_postponed ? 1 : 0));
@@ -156,14 +164,18 @@ bool decode(ByteView bytes, TaskRecord& out) {
   ByteReader reader(bytes);
   const uint8_t version = reader.fixed<uint8_t>();
   const bool is_old = version == kFormatVersion;
-  const bool has_trace = version == kLevel12FormatVersion;
+  const bool has_end = version == kLevel13FormatVersion;
+  const bool has_trace = version == kLevel12FormatVersion || has_end;
   const bool has_losses = version == kLevel10FormatVersion || has_trace;
   const uint64_t losses = has_losses ? reader.varint() : 0;
   const uint8_t postponed = has_losses ? reader.fixed<uint8_t>() : 0;
   const auto trace = static_cast<StackTrace>(has_trace ? reader.fixed<uint8_t>() : 0);
+  const uint8_t marks = has_end ? reader.fixed<uint8_t>() : 0;
+  const uint64_t before_death = has_end ? reader.varint() : 0;
+  if (marks > 3 || before_death > kTaskAttemptsSettingMax || (has_end && marks == 0 && before_death == 0)) return false;
   const bool is_known = version == kLevel6FormatVersion || losses > 0 || postponed > 0 || has_trace;
   if (losses > UINT32_MAX || postponed > 1) return false;
-  if (has_trace && trace != StackTrace::kKept && trace != StackTrace::kDropped) return false;
+  if (trace > StackTrace::kDropped || (has_trace && !has_end && trace == StackTrace::kNone)) return false;
   const uint64_t created = is_old ? reader.varint() : 0;
   const uint64_t runs_among_max = is_old ? 0 : reader.varint();
   const uint64_t attempts = reader.varint();
@@ -181,7 +193,10 @@ bool decode(ByteView bytes, TaskRecord& out) {
          .runs_among_max = static_cast<uint32_t>(runs_among_max),
          .shared_loss_count = static_cast<uint32_t>(losses),
          .is_postponed = postponed == 1,
-         .stack_trace = trace};
+         .stack_trace = trace,
+         .is_cancelled = (marks & 1U) != 0,
+         .is_superseded = (marks & 2U) != 0,
+         .attempts_before_death = static_cast<uint32_t>(before_death)};
   return true;
 }
 

@@ -12,7 +12,7 @@
 //   enqueued/HEX/SLOT        a record with the results of an enqueue that skipped tasks, on the session's lease
 //   handed-out               a record that each leader command checks and rewrites, which serialises them
 //
-// task_attachments.h has the records of headers, stack traces and results.
+// task_attachments.h has the records of headers, stack traces and endings, and task_records.h lists all kinds.
 //
 // Failures and delays name a revision, and apply only while the task has not been put since. So a new put decides,
 // whichever client makes it.
@@ -111,6 +111,10 @@ struct TaskRecord {
   uint32_t shared_loss_count = 0;              // those that raised no suspicion (blame.h)
   bool is_postponed = false;                   // its last run ended with Postpone
   StackTrace stack_trace = StackTrace::kNone;  // that of `error`; the others need feature level 12
+  // These three need feature level 13.
+  bool is_cancelled = false;           // while it ran, so it only waits for its worker to stop
+  bool is_superseded = false;          // it is a dead letter, and its name has been put again in its queue
+  uint32_t attempts_before_death = 0;  // of a dead letter, whose own attempts begin at zero
   friend bool operator==(const TaskRecord&, const TaskRecord&) = default;
 };
 [[nodiscard]] std::string task_record_key(ByteView queue, ByteView task);
@@ -122,9 +126,9 @@ struct TaskRecord {
 // Returns nullopt if no record applies to the task.
 [[nodiscard]] std::optional<TaskRecord> find_task_record(const keyspace::View& view, ByteView queue,
                                                          const keyspace::KeyValue& task);
-// A postponed task has a record too.
+// A postponed or cancelled task has a record too.
 [[nodiscard]] inline bool is_failure(const std::optional<TaskRecord>& record) {
-  return record && !record->is_postponed;
+  return record && !record->is_postponed && !record->is_cancelled;
 }
 // Returns the task's record, or one with zero attempts if the task has none.
 [[nodiscard]] TaskRecord task_record(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task);

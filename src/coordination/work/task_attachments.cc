@@ -1,5 +1,6 @@
 #include "coordination/work/task_attachments.h"
 
+#include <algorithm>
 #include <chrono>
 #include <set>
 
@@ -11,6 +12,8 @@ namespace conclave::coordination {
 namespace {
 
 constexpr uint8_t kFormatVersion = 1;
+// It stands where the first version has the state of the result.
+constexpr uint8_t kEndRecordOfLevel13 = 0x80;
 
 }  // namespace
 
@@ -96,33 +99,63 @@ void add_stack_trace(const TaskName& name, std::string_view text, CommandBuilder
   command.put_record(record_key_of_task(kStackTraceRecordPrefix, name), value, {});
 }
 
-// ---- Results ----
+// ---- End records ----
 
-std::optional<TaskResult> decode_result(ByteView bytes) {
+std::optional<EndRecord> decode_end_record(ByteView bytes) {
   const std::optional<TimerRecord> timer = decode_timer(bytes);
   if (!timer) return std::nullopt;
   ByteReader reader(timer->payload);
-  const auto state = reader.fixed<uint8_t>();
-  const ByteView value = reader.sized();
-  const uint64_t done_at = reader.varint();
-  if (!reader.finished() || state == v1::NO_RESULT || !v1::ResultState_IsValid(state) || done_at > INT64_MAX)
+  EndRecord record;
+  auto state = reader.fixed<uint8_t>();
+  uint64_t attempts = 0;
+  if (state == kEndRecordOfLevel13) {
+    record.ending = static_cast<Ending>(reader.fixed<uint8_t>());
+    record.keep_ms = reader.varint();
+    attempts = reader.varint();
+    state = reader.fixed<uint8_t>();
+    if (record.keep_ms == 0 || record.keep_ms > kTaskDelayMsMax) return std::nullopt;
+  }
+  record.value = reader.sized();
+  const uint64_t ended_at = reader.varint();
+  const bool has_failed = record.ending == Ending::kDead || record.ending == Ending::kCancelled;
+  if (!reader.finished() || !v1::ResultState_IsValid(state) || (state == v1::NO_RESULT) != has_failed ||
+      (!has_failed && record.ending != Ending::kDone) || attempts > kTaskAttemptsSettingMax || ended_at > INT64_MAX) {
     return std::nullopt;
-  return TaskResult{
-      .state = static_cast<v1::ResultState>(state), .value = value, .done_at = Revision(static_cast<int64_t>(done_at))};
+  }
+  record.state = static_cast<v1::ResultState>(state);
+  record.attempts = static_cast<uint32_t>(attempts);
+  record.ended_at = Revision(static_cast<int64_t>(ended_at));
+  return record;
 }
 
-std::optional<TaskResult> find_result(const keyspace::View& view, const TaskName& name) {
-  const keyspace::Record* const record = view.system_record(record_key_of_task(kResultTimerPrefix, name));
-  const std::optional<TaskResult> result = record == nullptr ? std::nullopt : decode_result(record->value);
-  return result && view.last_change(item_key(name.queue, name.task)) <= result->done_at ? result : std::nullopt;
+std::optional<EndRecord> find_end_record(const keyspace::View& view, const TaskName& name) {
+  const keyspace::Record* const found = record_of_task(view, kResultTimerPrefix, name);
+  const std::optional<EndRecord> record = found == nullptr ? std::nullopt : decode_end_record(found->value);
+  return record && view.last_change(item_key(name.queue, name.task)) <= record->ended_at ? record : std::nullopt;
 }
 
-void add_result(const TaskName& name, const TaskResult& result, uint64_t timer_ms, CommandBuilder& command) {
+void add_end_record(const TaskName& name, const EndRecord& record, uint64_t timer_ms, CommandBuilder& command) {
   std::string value = encode(TimerRecord{.time = std::chrono::milliseconds(timer_ms)});
   ByteWriter writer(value);
-  writer.fixed(static_cast<uint8_t>(result.state));
-  writer.sized(result.value);
-  command.put_record_with_revision(record_key_of_task(kResultTimerPrefix, name), value);
+  if (record.keep_ms > 0) {
+    writer.fixed(kEndRecordOfLevel13);
+    writer.fixed(static_cast<uint8_t>(record.ending));
+    writer.varint(record.keep_ms);
+    writer.varint(std::min(record.attempts, kTaskAttemptsSettingMax));
+  }
+  writer.fixed(static_cast<uint8_t>(record.state));
+  writer.sized(record.value);
+  const std::string key = record_key_of_task(kResultTimerPrefix, name);
+  if (record.ended_at == Revision()) {
+    command.put_record_with_revision(key, value);
+  } else {
+    writer.varint(static_cast<uint64_t>(record.ended_at.value()));
+    command.put_record(key, value, {});
+  }
+}
+
+bool has_end_records(const keyspace::View& view) {
+  return feature_level_of(view) >= kEndRecordsFeatureLevel;
 }
 
 }  // namespace conclave::coordination

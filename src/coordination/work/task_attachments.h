@@ -2,10 +2,8 @@
 //
 //   headers/QUEUE\0TASK       its headers. They end with a revision, and apply until the task is put again
 //   trace/QUEUE\0TASK         the stack trace of its last failure, which applies while its TaskRecord says so
-//   timer/result/QUEUE\0TASK  a timer with the result of a task that is done. It ends with the revision of the
-//                             completion, and applies until the task's key changes again
-//
-// An etcd client can put or delete a task without touching these records, which is why each can cease to apply.
+//   timer/result/QUEUE\0TASK  its *end record*: a timer that says how it has ended, with its result or its last
+//                             error. It ends with the revision of that, and applies until the task's key changes again
 #pragma once
 
 #include <cstddef>
@@ -19,6 +17,7 @@
 #include "conclave/v1/queue.pb.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/work/queue_records.h"
+#include "coordination/work/task_endings.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
@@ -55,18 +54,23 @@ void add_headers(const TaskName& name, ByteView encoded, CommandBuilder& command
 // The same command must write the task's record with StackTrace::kKept.
 void add_stack_trace(const TaskName& name, std::string_view text, CommandBuilder& command);
 
-// ---- Results ----
+// ---- End records ----
 
-struct TaskResult {
-  v1::ResultState state = v1::RESULT_KEPT;
-  ByteView value;    // empty unless it is kept
-  Revision done_at;  // the command that stores the result sets it
+// Below feature level 13, only a task that is done has one.
+struct EndRecord {
+  Ending ending = Ending::kDone;            // or kDead, or kCancelled
+  v1::ResultState state = v1::RESULT_KEPT;  // NO_RESULT unless it is done
+  ByteView value;                           // the result that is kept, or the error of a dead task
+  uint32_t attempts = 0;                    // the failed ones
+  uint64_t keep_ms = 0;                     // the queue's keep_result that it is kept for; zero below level 13
+  Revision ended_at;                        // zero for the command that ends the task, which supplies it
 };
 // The value is a view into `bytes`, which are those of the whole timer.
-[[nodiscard]] std::optional<TaskResult> decode_result(ByteView bytes);
-// Returns nullopt if there is no result, or another task of that name has been put since.
-[[nodiscard]] std::optional<TaskResult> find_result(const keyspace::View& view, const TaskName& name);
+[[nodiscard]] std::optional<EndRecord> decode_end_record(ByteView bytes);
+// Returns nullopt if there is none, or another task of that name has been put since.
+[[nodiscard]] std::optional<EndRecord> find_end_record(const keyspace::View& view, const TaskName& name);
 // `timer_ms` is a time on the replicated clock.
-void add_result(const TaskName& name, const TaskResult& result, uint64_t timer_ms, CommandBuilder& command);
+void add_end_record(const TaskName& name, const EndRecord& record, uint64_t timer_ms, CommandBuilder& command);
+[[nodiscard]] bool has_end_records(const keyspace::View& view);
 
 }  // namespace conclave::coordination

@@ -624,7 +624,7 @@ void Execution::record_moved_claim(ByteView key) {
   tables_.put_record(effects_.records.back().key, {}, {}, reply_.index);
 }
 
-bool Execution::delete_range(const KeyRange& range, bool prev_kv, uint32_t& units) {
+bool Execution::delete_range(const KeyRange& range, bool prev_kv, uint32_t& units, ByteView note) {
   KeyTree::Path path;
   bool more = store_.tree().seek(has_resume_key_ ? ByteView(resume_key_) : range.begin, path);
   while (more) {
@@ -642,7 +642,7 @@ bool Execution::delete_range(const KeyRange& range, bool prev_kv, uint32_t& unit
         units -= std::min(units, key->head->value_size / 1024);
         enforce_response_limit();
       }
-      (void)store_.delete_key(path, write_revision_);
+      (void)store_.delete_key(path, write_revision_, note.empty() ? 0 : static_cast<uint8_t>(note.front()));
       ++deleted_count_;
     }
     if (range.is_point()) break;
@@ -668,7 +668,8 @@ bool Execution::execute_internal(uint32_t& units) {
           const Version* const head = store_.live_version(operation.key);
           if (head == nullptr || head->lease() != operation.lease.value()) break;
         }
-        if (!delete_range(KeyRange::of(operation.key, operation.range_end), false, units)) return false;
+        if (!delete_range(KeyRange::of(operation.key, operation.range_end), false, units, operation.value))
+          return false;
         break;
       case InternalOperation::Kind::kRecordPut:
       case InternalOperation::Kind::kRecordPutWithRevision:

@@ -120,7 +120,7 @@ class Execution {
   [[nodiscard]] bool execute_internal(uint32_t& units);
   // These return false if `units` ran out. Call them again to continue.
   [[nodiscard]] bool run_operation(const Operation& operation, uint32_t& units);
-  [[nodiscard]] bool delete_range(const KeyRange& range, bool prev_kv, uint32_t& units);
+  [[nodiscard]] bool delete_range(const KeyRange& range, bool prev_kv, uint32_t& units, ByteView note = {});
   [[nodiscard]] bool revoke(LeaseId id, uint32_t& units);
   void put(const PutRequest& put);
   void attach_to_lease(const Version* version);

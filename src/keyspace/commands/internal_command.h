@@ -52,8 +52,10 @@ struct Guard {
 
 struct InternalOperation {
   enum class Kind : uint8_t {
-    kPut = 1,           // writes `key` with `value` and `lease`; `ignore_value` keeps the old value
-    kDelete = 2,        // deletes [key, range_end); given one key and a lease, only if the key is attached to it
+    kPut = 1,  // writes `key` with `value` and `lease`; `ignore_value` keeps the old value
+    // Deletes [key, range_end); given one key and a lease, only if the key is attached to it. The first byte of `value`
+    // becomes Key::deletion_note.
+    kDelete = 2,
     kRecordPut = 3,     // writes the system record `key`, attached to `lease` if that is set
     kRecordDelete = 4,  // deletes the system record `key`
     kLeaseGrant = 5,    // grants `lease` with a TTL of `milliseconds`

@@ -56,7 +56,9 @@ static_assert(sizeof(Version) == 48, "the documented memory use per key depends 
 struct Key {
   Version* head;  // the newest version; never null while the key is in the tree
   uint32_t size;
-  uint32_t padding;
+  // What the command that last deleted the key has noted, for the observers of this server. It is in neither snapshots
+  // nor digests, and is zero if nothing is known.
+  uint8_t deletion_note;
   // The key's `size` bytes follow this struct in memory.
 
   [[nodiscard]] ByteView bytes() const { return {reinterpret_cast<const char*>(this + 1), size}; }

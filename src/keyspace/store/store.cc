@@ -68,7 +68,7 @@ Key* Store::make_key(ByteView bytes) {
   Key* key = static_cast<Key*>(pool_.allocate(sizeof(Key) + bytes.size()));
   key->head = nullptr;
   key->size = static_cast<uint32_t>(bytes.size());
-  key->padding = 0;
+  key->deletion_note = 0;
   std::memcpy(key + 1, bytes.data(), bytes.size());
   return key;
 }
@@ -149,9 +149,10 @@ void Store::mark_moved_claim(ByteView key) {
   KeyTree::set_leased(scratch_path_, true);
 }
 
-Version* Store::delete_key(const KeyTree::Path& path, int64_t revision) {
+Version* Store::delete_key(const KeyTree::Path& path, int64_t revision, uint8_t note) {
   Key* key = path.key();
   ASSERT(key != nullptr);
+  key->deletion_note = note;
   Version* before = key->head;
   ASSERT(!before->is_tombstone());
   Version* version = make_version(key, {.mod = revision,

@@ -47,7 +47,7 @@ class Store {
   // Keeps the key, which must be live, in its line until it is deleted.
   void mark_moved_claim(ByteView key);
   // Writes a tombstone for the key at `path`, which must be live.
-  Version* delete_key(const KeyTree::Path& path, int64_t revision);
+  Version* delete_key(const KeyTree::Path& path, int64_t revision, uint8_t note = 0);
   // Makes all writes visible. Revisions without events are allowed.
   void publish(int64_t revision);
 

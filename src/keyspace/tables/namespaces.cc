@@ -170,14 +170,9 @@ Usage Usage::of_key(ByteView key, size_t value_bytes) {
           .schedules = key.starts_with(kScheduleKeyPrefix) ? 1 : 0};
 }
 
-int64_t output_bytes_of(ByteView key, size_t value_bytes) {
-  if (!key.starts_with(kResultKind) && !key.starts_with(kStackTraceKind)) return 0;
-  return static_cast<int64_t>(key.size() + value_bytes + kRecordOverheadBytes);
-}
-
 Usage Usage::of_record(ByteView key, size_t value_bytes) {
   Usage usage{.stored_bytes = static_cast<int64_t>(key.size() + value_bytes + kRecordOverheadBytes),
-              .output_bytes = output_bytes_of(key, value_bytes)};
+              .outputs = OutputBytes::of_record(key, value_bytes)};
   if (!key.starts_with(kOwnerRecordPrefix)) return usage;
   (key.contains(kSessionOwnerPart) ? usage.sessions : usage.leases) = 1;
   // A session has a lease too.
@@ -193,7 +188,7 @@ void Usage::add(const Usage& other, int64_t times) {
   pools += times * other.pools;
   queues += times * other.queues;
   schedules += times * other.schedules;
-  output_bytes += times * other.output_bytes;
+  outputs.add(other.outputs, times);
 }
 
 // ---- Lookups ----

@@ -18,6 +18,7 @@
 #include "base/key_layout.h"
 #include "base/types.h"
 #include "keyspace/tables/move_record.h"
+#include "keyspace/tables/task_outputs.h"
 
 namespace conclave::keyspace {
 
@@ -39,10 +40,7 @@ inline constexpr size_t kLeaseOverheadBytes = 64;
 // The servers keep keys and records about a user's key or about a name. A kind is what their keys begin with. A new
 // kind needs only a row here to be counted and to be in ranges_of().
 inline constexpr std::string_view kScheduleProgressKind = "schedule/";
-// The results and stack traces of tasks are their *outputs*, which have a share of each quota.
-inline constexpr std::string_view kResultKind = "timer/result/";
 inline constexpr std::string_view kItemErrorKind = "timer/error/";
-inline constexpr std::string_view kStackTraceKind = "trace/";
 struct OwnedKind {
   std::string_view start;
   // If not, a name follows, and perhaps a zero byte and the name of a task, an item, a worker or a session.
@@ -124,7 +122,7 @@ struct Usage {
   int64_t pools = 0;
   int64_t queues = 0;
   int64_t schedules = 0;
-  int64_t output_bytes = 0;  // a part of `stored_bytes`
+  OutputBytes outputs{};  // a part of `stored_bytes`
 
   [[nodiscard]] static Usage of_key(ByteView key, size_t value_bytes);
   [[nodiscard]] static Usage of_record(ByteView key, size_t value_bytes);
@@ -132,9 +130,6 @@ struct Usage {
   void add(const Usage& other, int64_t times = 1);
   friend bool operator==(const Usage&, const Usage&) = default;
 };
-
-// Returns zero unless the record is an output of a task.
-[[nodiscard]] int64_t output_bytes_of(ByteView key, size_t value_bytes);
 
 struct Namespace : NamespaceRecord {
   std::string name;

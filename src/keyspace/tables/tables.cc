@@ -208,7 +208,8 @@ void Tables::put_record(ByteView name, ByteView value, LeaseId lease, LogIndex i
   Record& record = at->second;
   if (added) ++record_counts_[bucket_of(key)];
   record_bytes_ += (added ? key.size() : 0) + value.size() - record.value.size();
-  output_bytes_ += output_bytes_of(key, value.size()) - (added ? 0 : output_bytes_of(key, record.value.size()));
+  task_outputs_.add_record(key, value.size(), 1);
+  if (!added) task_outputs_.add_record(key, record.value.size(), -1);
   if (!added) namespaces_.add_record(key, record.value.size(), -1);
   namespaces_.add_record(key, value.size(), 1);
   if (name.starts_with(kNamespaceRecordPrefix)) namespaces_.define(name.substr(kNamespaceRecordPrefix.size()), value);
@@ -234,7 +235,7 @@ void Tables::erase_record(ByteView name) {
   auto lease = leases_.find(at->second.lease);
   if (lease != leases_.end()) lease->second.records.erase(key);
   record_bytes_ -= key.size() + at->second.value.size();
-  output_bytes_ -= output_bytes_of(key, at->second.value.size());
+  task_outputs_.add_record(key, at->second.value.size(), -1);
   namespaces_.add_record(key, at->second.value.size(), -1);
   if (key.starts_with(kNamespaceRecordPrefix)) namespaces_.define(key.substr(kNamespaceRecordPrefix.size()), {});
   if (has_prefix(key, kClosedQueueRecordPrefix)) closed_queues_.erase(key.substr(kClosedQueueRecordPrefix.size()));

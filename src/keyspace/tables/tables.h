@@ -125,8 +125,7 @@ class Tables {
   [[nodiscard]] const std::map<std::string, Record, KeyLess>& records() const { return records_; }
   // Returns the total size of the keys and values of all records.
   [[nodiscard]] uint64_t record_bytes() const { return record_bytes_; }
-  // Returns Usage::output_bytes for the whole cluster.
-  [[nodiscard]] int64_t output_bytes() const { return output_bytes_; }
+  [[nodiscard]] const TaskOutputs& task_outputs() const { return task_outputs_; }
   // Returns the version of the access rules (clearance.h). It is cached because every command is checked against it.
   [[nodiscard]] uint64_t rules_version() const { return access_rules_version_; }
   [[nodiscard]] const Namespaces& namespaces() const { return namespaces_; }
@@ -182,7 +181,7 @@ class Tables {
   std::map<std::string, Record, KeyLess> records_;
   std::array<size_t, 256> record_counts_{};  // by a hash of the first four bytes of their keys
   uint64_t record_bytes_ = 0;
-  int64_t output_bytes_ = 0;
+  TaskOutputs task_outputs_;
   uint64_t access_rules_version_ = 0;
   Namespaces namespaces_;
   ClosedQueues closed_queues_;

@@ -9,11 +9,11 @@
 #include "base/key_layout.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/timer_record.h"
+#include "coordination/move/facts.h"
 #include "coordination/names/name_owners.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
-#include "coordination/work/task_attachments.h"
 #include "keyspace/interface.h"
 #include "server/recovery/snapshot_file.h"
 
@@ -61,32 +61,6 @@ uint64_t saved_delay_ms(const keyspace::View& view, const coordination::TaskName
   return std::min(static_cast<uint64_t>(std::max<int64_t>(left_ms, 0)), coordination::kTaskDelayMsMax);
 }
 
-std::vector<v1::Fact> saved_facts(const keyspace::View& view, const coordination::TaskName& name,
-                                  const keyspace::KeyValue& task) {
-  std::vector<v1::Fact> facts;
-  const auto add = [&]() -> v1::Fact& {
-    v1::Fact& fact = facts.emplace_back();
-    fact.set_name(std::string(name.queue));
-    fact.set_task(std::string(name.task));
-    return fact;
-  };
-  if (const auto record = coordination::find_task_record(view, name.queue, task)) {
-    v1::Fact& fact = add();
-    fact.set_stack_trace(std::string(coordination::find_stack_trace(view, name, *record)));
-    fact.set_stack_trace_dropped(record->stack_trace == coordination::StackTrace::kDropped);
-    v1::TaskFailures& failures = *fact.mutable_failures();
-    failures.set_attempts(record->attempts);
-    failures.set_error(record->error);
-    failures.set_runs_among_max(record->runs_among_max);
-  }
-  if (const keyspace::Record* const mark = view.system_record(coordination::unique_mark_key(name))) {
-    add().set_unique_for_ms(coordination::decode_unique_mark(mark->value).value_or(0));
-  }
-  if (const ByteView headers = coordination::find_headers(view, name.queue, task); !headers.empty())
-    add().set_headers(std::string(headers));
-  return facts;
-}
-
 SavedKey saved_key_of(const keyspace::View& view, const keyspace::KeyValue& key) {
   SavedKey saved{.key = std::string(key.key),
                  .value = std::string(key.value),
@@ -96,7 +70,7 @@ SavedKey saved_key_of(const keyspace::View& view, const keyspace::KeyValue& key)
   if (!name || !coordination::is_item_name(name->item) || coordination::validate_name(name->pool)) return saved;
   saved.parent = name->pool;
   saved.delay_ms = saved_delay_ms(view, {.queue = name->pool, .task = name->item}, key);
-  saved.facts = saved_facts(view, {.queue = name->pool, .task = name->item}, key);
+  saved.facts = coordination::facts_of_task(view, {.queue = name->pool, .task = name->item});
   return saved;
 }
 

@@ -65,7 +65,7 @@ TEST(Queues, TheRecordsOfLevel12StayAsTheyWere) {
   coordination::CommandBuilder command;
   add_headers(name, coordination::encode_headers(headers), command);
   add_stack_trace(name, "at send()", command);
-  add_result(name, {.value = "42"}, 1000, command);
+  add_end_record(name, {.value = "42"}, 1000, command);
   expect_golden_text(file,
                      "Records of tasks, and a command that writes their attachments: docs/internals/coordination.md",
                      {{"task", encode(task)}, {"consumer", encode(consumer)}, {"attachments", command.build()}});
@@ -73,6 +73,25 @@ TEST(Queues, TheRecordsOfLevel12StayAsTheyWere) {
   EXPECT_TRUE(decode(read_golden_text(file).at("task"), read_task) && read_task == task);
   ConsumerRecord read_consumer;
   EXPECT_TRUE(decode(read_golden_text(file).at("consumer"), read_consumer) && read_consumer == consumer);
+}
+
+TEST(Queues, TheEndingsOfLevel13StayAsTheyWere) {
+  using coordination::Ending;
+  const std::string file = "13/endings.txt";
+  const TaskRecord task{.attempts = 1, .as_of = Revision(17), .is_cancelled = true, .attempts_before_death = 10};
+  const coordination::TaskName name{.queue = "emails", .task = "8f3a"};
+  coordination::CommandBuilder command;
+  add_end_record(name, {.value = "42", .keep_ms = 1000}, 1000, erase_as(Ending::kDone, "emails/8f3a", command));
+  add_end_record(name,
+                 {.ending = Ending::kDead, .state = v1::NO_RESULT, .value = "why", .attempts = 3, .keep_ms = 1000},
+                 1000, erase_as(Ending::kDead, "emails/8f3a", command));
+  add_end_record(name, {.ending = Ending::kCancelled, .state = v1::NO_RESULT, .keep_ms = 1000}, 1000,
+                 erase_as(Ending::kCancelled, "emails/8f3a", command));
+  expect_golden_text(file,
+                     "The record of a task, and a command that writes end records: docs/internals/coordination.md",
+                     {{"task", encode(task)}, {"endings", command.build()}});
+  TaskRecord read_task;
+  EXPECT_TRUE(decode(read_golden_text(file).at("task"), read_task) && read_task == task);
 }
 
 }  // namespace

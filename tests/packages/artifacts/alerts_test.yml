@@ -458,6 +458,23 @@ tests:
               summary: "Nearly all attempts in the queue emails have failed for 1m 15s."
               runbook_url: docs/operate/monitoring.md#conclavequeuefailing
 
+  - name: Results count only against a limit
+    interval: 1m
+    input_series:
+      - {series: 'conclave_queue_result_bytes{job="conclave", instance="n1", queue="emails"}', values: 400 600}
+      - {series: 'conclave_queue_result_limit_bytes{job="conclave", instance="n1", queue="emails"}', values: 1000 1000}
+      - {series: 'conclave_queue_result_bytes{job="conclave", instance="n1", queue="unlimited"}', values: 400 600}
+      - {series: 'conclave_queue_result_limit_bytes{job="conclave", instance="n1", queue="unlimited"}', values: 0 0}
+    alert_rule_test:
+      - {alertname: ConclaveQueueResultsFilling, eval_time: 0m, exp_alerts: []}
+      - alertname: ConclaveQueueResultsFilling
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, queue: emails}
+            exp_annotations:
+              summary: "The results of the queue emails take 60% of their room. Lower its keep_result, or raise the quota."
+              runbook_url: docs/operate/monitoring.md#conclavequeueresultsfilling
+
   - name: Only dead tasks count
     interval: 1m
     input_series:

@@ -93,11 +93,11 @@ interface Item extends Aged {
 
 interface Task {
   task: string; state?: 'RUNNING' | 'LATER' | 'DEAD' | 'DONE'; worker?: string; session?: string; for_ms?: string; attempts?: number;
-  error?: string; due_in_ms?: string; values_hidden?: boolean; payload?: string; payload_bytes?: string; retrying?: boolean;
+  error?: string; due_in_ms?: string; values_hidden?: boolean; payload?: string; payload_bytes?: string; retrying?: boolean; stopping?: boolean;
   headers?: { name: string; value?: string }[]; stack_trace?: string; stack_trace_dropped?: boolean; result_state?: string; result?: string;
 }
 interface TaskList extends Paged { tasks?: Task[]; next_after?: string }
-interface AttemptCounts { done?: number; failed?: number }
+interface AttemptCounts { done?: number; failed?: number; unknown?: boolean }
 interface PassPart { tasks?: string; skipped?: string; cursor?: string; forgotten_names?: string; counted_cursor?: string }
 interface Queue extends Named {
   waiting?: string; running?: string; later?: string; dead?: string; workers?: string; oldest_ms?: string; set_aside?: WorkerTrouble[];

@@ -374,6 +374,19 @@ class Work(Advice):
         self.type(pause)
         self.wait_healed("queue_failing")
 
+    def test_advice_for_results_filling(self):
+        self.start_alone()
+        self.conclave("setting", "quota", "1MiB")
+        self.conclave("queue", "create", "reports", "--keep-result", "1h")
+        for number in range(10):
+            self.conclave("queue", "put", "reports", "monthly", "--task", str(number))
+            ticket = self.conclave("queue", "take", "reports", "--for", "1m").splitlines()[0]
+            self.conclave("queue", "done", ticket, "--result", "x" * 16000)
+        lower, usage = self.advice_for("results_filling")
+        self.assertIn("results", self.type(usage))
+        self.type(lower, DURATION="1ms")
+        self.wait_healed("results_filling")
+
     def test_advice_for_dead_tasks(self):
         self.start_alone()
         self.conclave("queue", "create", "emails", "--open")

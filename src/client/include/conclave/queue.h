@@ -198,6 +198,7 @@ struct TaskDescription {
   std::string result_state{};        // NO_RESULT, RESULT_KEPT, RESULT_TOO_LARGE or RESULT_DROPPED
   std::string result{};
   bool retrying = false;  // the state is LATER because an attempt has failed
+  bool stopping = false;  // it was cancelled, and keeps its place until its worker has stopped
 };
 struct ErrorCount {
   std::string error{};

@@ -140,7 +140,7 @@ final class ResultWait implements Steps<Bytes> {
       case "RESULT_KEPT" -> new RejectedException("PERMISSION_DENIED", done + "this user may not read its result");
       case "RESULT_TOO_LARGE" ->
           new RejectedException("RESULT_TOO_LARGE", done + "its result had more than 16 KiB; store it elsewhere, and return its address");
-      case "RESULT_DROPPED" -> new RejectedException("RESULT_DROPPED", done + "its result was dropped to protect a quota or a rate");
+      case "RESULT_DROPPED" -> new RejectedException("RESULT_DROPPED", done + "its result was dropped, because the cluster was out of room");
       default -> new RejectedException("RESULTS_NOT_KEPT",
           done + "only its name is remembered; the queue's setting keepResult says how long a result is kept");
     };
