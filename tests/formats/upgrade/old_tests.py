@@ -74,6 +74,8 @@ add_changed("python_client.pytest.example", BY_PUT, "test_the_service_loses_and_
 add_changed("python_client.pytest.queues", BY_PUT, "test_a_guard_refuses_an_enqueue", "test_a_function_that_runs_too_long_has_failed",
             "test_the_frames_of_a_failed_function_are_released_without_a_collection")
 add_changed("python_client.pytest.queues", UNDECLARED, "test_a_retry_and_a_purge_add_up_their_parts")
+add_changed("python_client.pytest.queues", "a dead task keeps its count of attempts", "test_a_function_says_what_becomes_of_its_task")
+add_changed("python_client.pytest.access", BY_PUT, "test_workers_go_on_when_access_control_is_enabled")
 add_changed("python_client.pytest.sickness", BY_PUT, "test_the_blocked_log_line_of_one_client_costs_no_other_its_lock",
             "test_no_method_of_a_failure_runs_on_the_librarys_thread", "test_an_error_leaves_no_task_stuck_with_its_worker",
             "test_a_function_that_swallows_its_cancellation_has_not_finished",

@@ -51,7 +51,8 @@ class ResultWait:
             raise Rejected("RESULT_TOO_LARGE", f"the task {self._key!r} is done, but its result had more than "
                                                f"{_limits.TASK_RESULT_BYTES_MAX:,} bytes; store it elsewhere, and return its address")
         if task.result_state == "RESULT_DROPPED":
-            raise Rejected("RESULT_DROPPED", f"the task {self._key!r} is done, but its result was dropped, because the cluster was out of room")
+            raise Rejected("RESULT_DROPPED",
+                           f"the task {self._key!r} is done, but its result was dropped, because the cluster was out of room")
         raise Rejected("RESULTS_NOT_KEPT", f"the task {self._key!r} is done, but only its name is remembered; "
                                            "the queue's setting keep_result says how long a result is kept")
 
