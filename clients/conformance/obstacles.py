@@ -126,6 +126,7 @@ class Obstacles(IsolatedScenario):
     def test_a_candidate_and_a_worker_that_need_a_new_session_wait_out_error_pages(self) -> None:
         proxy = self.enterContext(ErrorPages(self.cluster.servers))
         driver = self.driver(endpoints=proxy.endpoint)
+        self.open_queue("queue")
         driver.insist_on_put(name="queue/task", value="done")
         proxy.show(PAGES[0])
         driver.do("elect", name="election")
