@@ -195,6 +195,8 @@ ReplicaFacts ClusterFormation::replica() {
 
 std::optional<LogIndex> ClusterFormation::no_member_since(NodeId id) {
   const keyspace::Keyspace& state = replica_->keyspace();
+  // A snapshot that is still being loaded may record removals that the log no longer shows.
+  if (state.applied() < replica_->raft().snapshot().last.index) return std::nullopt;
   if (replica_->raft().was_member_since_snapshot(id) || node::is_recorded_as_removed(state, id)) return std::nullopt;
   return node::removals_recorded_since(state);
 }
