@@ -345,6 +345,29 @@ TEST_F(TaskOutputsTest, ABacklogThatFillsTheClusterRunsAndKeepsItsResults) {
   }
 }
 
+TEST_F(TaskOutputsTest, ResultsThatGrowLeaveTheClusterItsLastRoom) {
+  call_expecting_ok("root", "/conclave.v1.Cluster/ChangeSettings", "settings { quota_bytes: 16777216 }");
+  keep_results();
+  for (int i = 0; i < 300; ++i) {
+    enqueue(fmt::format("early{}", i));
+    finish("");
+  }
+  for (int i = 0; i < 16; ++i) call_expecting_ok("root", kPut, put_of(fmt::format("data{}", i), 1'000'000));
+  for (int i = 0; i < 60; ++i) {
+    const std::string payload(4000, 'x');
+    ASSERT_EQ(operate("Enqueue", fmt::format("enqueue {{ queue: 'a/q' task: 't{}' payload: '{}' }}", i, payload)),
+              "OK");
+  }
+  const std::string result(16'000, 'x');
+  for (v1::TasksTaken taken = take_up_to(1); taken.tasks_size() > 0; taken = take_up_to(1)) {
+    ASSERT_EQ(operate("Done", report("done", taken.tasks(0).task(), "result: '" + result + "'")), "OK");
+    ASSERT_EQ(outcome_of(taken.tasks(0).task().item()), result);
+  }
+  EXPECT_GT(description().waiting(), 0);
+  EXPECT_LT(description().waiting(), 40);
+  call_expecting_ok("root", kPut, put_of("other", 10'000));
+}
+
 TEST_F(TaskOutputsTest, ANamespaceThatDataHasFilledKeepsItsResultsAndDropsStackTraces) {
   limit_ann("stored_bytes: 100000");
   keep_results();

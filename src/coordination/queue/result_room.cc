@@ -9,6 +9,7 @@ namespace conclave::coordination {
 namespace {
 
 constexpr int64_t kQuotaPerResultsShare = 4;
+constexpr int64_t kQuotaPerLastRoom = 128;
 constexpr int64_t kHeldPerFreeByteMax = 8;
 constexpr auto kReservedBytesPerTask =
     static_cast<int64_t>(kResultBytesMax + kPoolNameBytesMax + kItemNameBytesMax + 2 * keyspace::kRecordOverheadBytes);
@@ -72,14 +73,18 @@ int64_t ResultRoom::room_of(ByteView queue) const {
   // Only running its tasks frees a cluster that a backlog has filled.
   if (cluster_.is_full) return kUnlimitedRoom;
   if (cluster_.quota_bytes == 0) return room_in_share(queue);
-  const int64_t left_to_others = (held_by_namespace_of(queue) + held_by(queue)) / kHeldPerFreeByteMax;
+  const int64_t left_to_others = std::min((held_by_namespace_of(queue) + held_by(queue)) / kHeldPerFreeByteMax,
+                                          cluster_.quota_bytes / kQuotaPerLastRoom);
   return std::min(room_in_share(queue), free_bytes() - left_to_others);
 }
 
 bool ResultRoom::may_start_to_free_room(ByteView queue, const keyspace::KeyValue& task) const {
+  if (room_in_share(queue) <= 0) return false;
+  const int64_t freed = stored_bytes_of(task);
+  if (freed >= kReservedBytesPerTask) return true;
+  // Later results may be larger than the average so far, so a part of the last room stays free for other teams.
   const keyspace::OutputBytes kept = view_.task_outputs().of_queue(queue);
-  return stored_bytes_of(task) * kept.result_count >= kept.results && room_in_share(queue) > 0 &&
-         (free_bytes() > 0 || reserved_ == 0);
+  return freed * kept.result_count >= kept.results && free_bytes() > cluster_.quota_bytes / kQuotaPerLastRoom / 4;
 }
 
 bool ResultRoom::fits_into_full_cluster(ByteView queue, const keyspace::KeyValue& task, size_t result_bytes) const {
