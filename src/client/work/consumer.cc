@@ -49,7 +49,8 @@ class Consumer::State final : public WorkingSession {
   [[nodiscard]] bool owns(const Task& task) const {
     const std::lock_guard lock(mutex_);
     const auto book = items_by_queue_.find(task.queue);
-    return book != items_by_queue_.end() && book->second.token_of(task.name) == task.token && is_safe();
+    return book != items_by_queue_.end() && book->second.token_of(task.name) == task.token &&
+           !book->second.is_recalled(task.name) && is_safe();
   }
   [[nodiscard]] size_t tasks() const {
     const std::lock_guard lock(mutex_);
@@ -188,6 +189,9 @@ class Consumer::State final : public WorkingSession {
       }
       changed_.notify_all();
     }
+    // A cancelled task keeps its place until it is returned, and nobody else would return these.
+    for (const Task& task : std::exchange(cancelled_untaken_tasks_, {}))
+      end_task(task, make_give_back_request(task), {});
     for (const Task& task : put_again) {
       if (options_.on_put_again) call_back_if_room([this, task] { options_.on_put_again(task); });
     }
@@ -219,6 +223,8 @@ class Consumer::State final : public WorkingSession {
                                 .headers = item.headers});
         if (options_.run_max.count() > 0)
           run_deadlines_.push_back({task, BootClock::now() + clamp_timeout(options_.run_max)});
+      } else if (kind == OwnedItems::Change::Kind::kRecalled) {
+        if (remove_ready_task(task)) cancelled_untaken_tasks_.push_back(task);
       } else {
         remove_ready_task(task);
         remove_run_deadline(task);
@@ -306,6 +312,7 @@ class Consumer::State final : public WorkingSession {
   std::deque<TimeLimit> run_deadlines_;               // the earliest first
   std::map<std::string, OwnedItems> items_by_queue_;  // guarded by mutex_; written only by the worker's thread
   std::deque<Task> ready_tasks_;                      // guarded by the mutex
+  std::vector<Task> cancelled_untaken_tasks_;         // of the event that is being handled
   bool is_stopped_ = false;                           // guarded by the mutex
 };
 
