@@ -10,6 +10,7 @@ from harness.child import Child
 
 def check_mailer(command: Sequence[object], endpoint: str) -> None:
     """One signal lets the task finish, and a second ends the process."""
+    call(endpoint, "/v1/queue/create", name="emails", settings={"open": True})
     for name, signals, codes in ("ann", [signal.SIGTERM], [0]), ("bob", [signal.SIGTERM, signal.SIGINT], [130, 143]):
         call(endpoint, "/v3/kv/put", key=encoded(f"emails/{name}"), value=encoded(name))
         # A shell's background job ignores SIGINT, and a JVM leaves it at that.

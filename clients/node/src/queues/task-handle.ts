@@ -157,7 +157,8 @@ export class TaskHandle<Result = unknown> {
         `its result had more than ${limits.TASK_RESULT_BYTES_MAX} bytes; store it elsewhere, and return its address`,
       );
     }
-    if (task.result_state === "RESULT_DROPPED") throw doneBut("RESULT_DROPPED", "its result was dropped, because the cluster was out of room");
+    if (task.result_state === "RESULT_DROPPED")
+      throw doneBut("RESULT_DROPPED", "its result was dropped, because the cluster was out of room");
     if (task.result_state !== "RESULT_KEPT")
       throw doneBut("RESULTS_NOT_KEPT", "only its name is remembered; the queue needs the setting keepResultMs");
     if (task.values_hidden) throw doneBut("PERMISSION_DENIED", "this user may not read its result");
