@@ -36,7 +36,8 @@ async function runPass(verb, request, signal, report) {
 
 /** @param {string} queue @param {{tasks: number, skipped: number}} result */
 function retried(queue, { tasks, skipped }) {
-	return `Retrying ${plural(tasks, 'task')} of ${queue}.${skipped ? ` Skipped ${count(skipped)} whose name is in use, or has been used again.` : ''}`;
+	const rest = skipped ? ` Skipped ${count(skipped)} whose name is in use, or has been used again.` : '';
+	return `Retrying ${plural(tasks, 'task')} of ${queue}.${rest}`;
 }
 
 /** @param {string} queue @param {string} task */

@@ -118,7 +118,7 @@ interface Schedule extends Named {
   };
   creator?: string; next?: ScheduleTime[]; last?: ScheduleTime; runs?: string; skipped?: { cause: string; count: string }[];
   last_skipped?: ScheduleTime; obstacle?: string; ahead_until?: ScheduleTime; overdue_since?: ScheduleTime; fault?: string;
-  is_closed?: boolean; values_hidden?: boolean; last_task?: string; last_run?: { state?: string }; blocking_task?: string;
+  is_closed?: boolean; values_hidden?: boolean; last_task?: string; last_run?: { state?: string; time?: ScheduleTime }; blocking_task?: string;
   failed_in_a_row?: string; skipped_in_a_row?: string;
 }
 interface ScheduleList extends Paged { schedules?: Schedule[] }
