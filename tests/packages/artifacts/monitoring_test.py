@@ -136,6 +136,7 @@ class Metrics(packaged.Case):
         self.conclave("kv", "put", "greeting", "hello")
         self.conclave("namespace", "create", "payments", "--quota", "1MiB")
         self.conclave("pool", "create", "tenants", "--shards", "2")
+        self.conclave("queue", "create", "emails", "--keep-result", "1h")
         self.conclave("queue", "put", "emails", "first")
         self.conclave("queue", "take", "emails")
 
