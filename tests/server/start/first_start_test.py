@@ -179,7 +179,7 @@ class Three(FirstStart):
     NODES = 3
 
     def init(self, expected=0, at=None):
-        done = self.conclave("init", "--timeout", "8s" if expected == 0 else "3s", at=at)
+        done = self.conclave("init", "--timeout", "3s" if expected == UNAVAILABLE else "8s", at=at)
         self.assertEqual(done.returncode, expected, done.stderr + done.stdout)
         return done.stdout + done.stderr
 
