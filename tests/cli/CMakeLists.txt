@@ -16,8 +16,6 @@ commands_test(controls.five_machines controls_test.py FiveMachines)
 commands_test(namespaces namespaces_test.py)
 commands_test(results results_test.py)
 commands_test(results.many many_results_test.py)
-set_property(TEST commands.results.many APPEND PROPERTY ENVIRONMENT
-  PYTHONPATH=${PROJECT_SOURCE_DIR}/tests:${PROJECT_SOURCE_DIR}/clients/python/src)
 conclave_nightly_tests(commands.results.many)
 commands_test(failing failing_test.py)
 commands_test(schedules schedules_test.py)

@@ -10,7 +10,6 @@ from harness import shell, suite
 
 JOBS = 100_000
 BATCH = 125
-BATCHES_AHEAD = 8
 
 
 def result_of(number: int) -> str:
@@ -19,25 +18,23 @@ def result_of(number: int) -> str:
 
 class ManyResults(shell.Shell):
     def test_none_is_lost(self) -> None:
-        servers = self.start_cluster(3)
-        self.conclave("namespace", "create", "shop", "--quota", "12MiB", "--write-rate", "256KiB/s")
+        servers = self.start_cluster()
+        self.conclave("namespace", "create", "shop", "--quota", "4MiB", "--write-rate", "256KiB/s")
         service = conclave.Service(servers.endpoints)
 
-        @service.job("shop/statements", keep_result=10)
+        @service.job("shop/statements", keep_result=5)
         def statement(number: int) -> str:
             return result_of(number)
 
         wait_reasons = set()
         with service:
-            for first in range(0, JOBS, BATCH * BATCHES_AHEAD):
-                names = {}
-                for start in range(first, first + BATCH * BATCHES_AHEAD, BATCH):
-                    numbers = range(start, start + BATCH)
-                    tasks = service.client.enqueue_many("shop/statements", [json.dumps({"number": each}) for each in numbers])
-                    names.update(zip(numbers, tasks, strict=True))
+            for first in range(0, JOBS, BATCH):
+                # The tasks of a batch start in the order of their names. In any other, some results could expire unread.
+                names = {number: f"{number:06}" for number in range(first, first + BATCH)}
+                tasks = [conclave.NewTask(json.dumps({"number": number}), name=name) for number, name in names.items()]
+                service.client.enqueue_many("shop/statements", tasks)
+                wait_reasons.add(service.client.describe_queue("shop/statements").wait_reason)
                 for number, name in names.items():
-                    if number % BATCH == 0:
-                        wait_reasons.add(service.client.describe_queue("shop/statements").wait_reason)
                     self.assertEqual(json.loads(service.client.task_result("shop/statements", name, timeout=60)), result_of(number))
         self.assertIn("RESULTS_FULL", wait_reasons)
 
