@@ -27,7 +27,7 @@ class EndingCheck {
 
  private:
   enum class Phase : uint8_t { kAbsent, kLive, kStopping, kDone, kDead, kCancelled };
-  // What is true of a name from one entry on.
+  // The real state of a name, from one entry on.
   struct Truth {
     LogIndex since;
     Phase phase = Phase::kAbsent;

@@ -132,7 +132,7 @@ class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
     existed_ = is_queue(view(), queue());
     v1::QueueSettings present = queues().settings_of(view(), queue());
     const bool has_no_settings = text_without_pause(present) == kNoQueueSettings;
-    // Whoever is the first to say whether the queue is open contradicts nobody.
+    // The first explicit choice of open or closed is no conflict with the default.
     if (request().settings().has_open() && !present.has_open()) present.set_open(request().settings().open());
     v1::QueueSettings wanted = present;
     wanted.MergeFrom(request().settings());

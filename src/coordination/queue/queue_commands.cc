@@ -90,7 +90,7 @@ void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspac
   if (keep_ms > 0 || runs.has_changes()) command.if_create_revision(task.key, task.create);
   runs.add_to(command);
   if (!queue.ends_with(kDeadSide)) return;
-  // Whoever deletes a dead task wants its error gone too.
+  // Deleting a dead task also erases the error in its end record.
   const TaskName origin{.queue = queue.substr(0, queue.size() - kDeadSide.size()), .task = name.task};
   if (const std::optional<EndRecord> end = find_end_record(view, origin);
       end && end->ending == Ending::kDead && view.namespaces().owns_dead_letters(origin.queue)) {

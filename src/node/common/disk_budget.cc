@@ -90,7 +90,7 @@ bool DiskBudget::has_lost_snapshot() const {
   return space_.has_snapshot_failed && space_.newest_snapshot && *space_.newest_snapshot < space_.log.snapshot;
 }
 
-// Whoever runs on slow disks has raised the election timeout.
+// Clusters on slow disks have a longer election timeout.
 bool DiskBudget::is_hanging(Instant now) const {
   return driver_.disk_silent_since() <= now - std::max(kHangingAfterMin, 2 * raft_.options().election_timeout);
 }

@@ -15,7 +15,7 @@
 
 namespace conclave::server {
 
-// What is known of the server that calls.
+// The facts about the server that calls.
 struct Caller {
   bool is_recorded_as_removed = false;
   bool is_member = false;  // of the newest or the committed configuration
