@@ -62,6 +62,12 @@ inline constexpr uint32_t kFirstPageKeys = 64;  // the number of keys in the fir
 inline constexpr uint32_t kPageKeysMax = 2000;  // the most keys in a page
 inline constexpr uint32_t kPageBytes = 1048576;  // the size that pages grow towards
 inline constexpr uint32_t kPrefixReadsMax = 4;  // the number of times that a prefix is begun, if its revision is lost between two pages
+inline constexpr uint32_t kMergedBytesMax = 15360;  // the largest command that merged enqueues or completions may make, which a server does not yet take for bulk
+inline constexpr uint32_t kMergedEnqueuesUnderWay = 4;  // the number of unanswered enqueues with random names from which further ones gather
+inline constexpr uint32_t kMergedDonesUnderWay = 2;  // the number of unanswered completions from which further ones gather
+inline constexpr uint32_t kMergedDonesMax = 64;  // the most completions in one operation
+inline constexpr std::chrono::milliseconds kMovePauseMax{250};  // the longest time for which a session holds back new operations in order to move to the leader
+inline constexpr std::chrono::milliseconds kMoveIntervalMin{10000};  // the shortest time between two tries of a session to move to the leader
 inline constexpr uint32_t kStreamTries = 2;  // the number of unanswered gRPC streams after which a client falls back to JSON
 inline constexpr uint32_t kStreamCuts = 6;  // that number for streams that are cut or refused
 inline constexpr uint32_t kStuckReleaseRenewals = 4;  // the fewest renewals that overtake a release before its session is given up

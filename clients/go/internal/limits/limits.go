@@ -164,6 +164,24 @@ const PageBytes = 1048576
 // PrefixReadsMax is the number of times that a prefix is begun, if its revision is lost between two pages.
 const PrefixReadsMax = 4
 
+// MergedBytesMax is the largest command that merged enqueues or completions may make, which a server does not yet take for bulk.
+const MergedBytesMax = 15360
+
+// MergedEnqueuesUnderWay is the number of unanswered enqueues with random names from which further ones gather.
+const MergedEnqueuesUnderWay = 4
+
+// MergedDonesUnderWay is the number of unanswered completions from which further ones gather.
+const MergedDonesUnderWay = 2
+
+// MergedDonesMax is the most completions in one operation.
+const MergedDonesMax = 64
+
+// MovePauseMax is the longest time for which a session holds back new operations in order to move to the leader.
+const MovePauseMax = 250 * time.Millisecond
+
+// MoveIntervalMin is the shortest time between two tries of a session to move to the leader.
+const MoveIntervalMin = 10000 * time.Millisecond
+
 // StreamTries is the number of unanswered gRPC streams after which a client falls back to JSON.
 const StreamTries = 2
 

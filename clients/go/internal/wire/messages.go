@@ -51,6 +51,7 @@ type AttachSession struct {
 	Incarnation Uint         `json:"incarnation,omitempty"`
 	Place       Place        `json:"place,omitempty"`
 	Members     []Membership `json:"members,omitempty"`
+	CanMove     bool         `json:"can_move,omitempty"`
 }
 
 func (m *AttachSession) Append(b []byte) []byte {
@@ -58,6 +59,7 @@ func (m *AttachSession) Append(b []byte) []byte {
 	b = appendNumber(b, 2, m.Incarnation)
 	b = appendMessage(b, 3, &m.Place)
 	b = appendMessages(b, 4, m.Members)
+	b = appendBool(b, 5, m.CanMove)
 	return b
 }
 
@@ -383,6 +385,32 @@ func (m *Postpone) Append(b []byte) []byte {
 	return b
 }
 
+type DoneTask struct {
+	Task           string `json:"task,omitempty"`
+	Token          Int    `json:"token,omitempty"`
+	Result         []byte `json:"result,omitempty"`
+	ResultTooLarge bool   `json:"result_too_large,omitempty"`
+}
+
+func (m *DoneTask) Append(b []byte) []byte {
+	b = appendString(b, 1, m.Task)
+	b = appendNumber(b, 2, m.Token)
+	b = appendBytes(b, 3, m.Result)
+	b = appendBool(b, 4, m.ResultTooLarge)
+	return b
+}
+
+type DoneMany struct {
+	Queue string     `json:"queue,omitempty"`
+	Tasks []DoneTask `json:"tasks,omitempty"`
+}
+
+func (m *DoneMany) Append(b []byte) []byte {
+	b = appendString(b, 1, m.Queue)
+	b = appendMessages(b, 2, m.Tasks)
+	return b
+}
+
 type SessionRequest struct {
 	Session            Int            `json:"session,omitempty"`
 	Sequence           Uint           `json:"sequence,omitempty"`
@@ -407,6 +435,7 @@ type SessionRequest struct {
 	EnqueueMany        *EnqueueMany   `json:"enqueue_many,omitempty"`
 	Postpone           *Postpone      `json:"postpone,omitempty"`
 	EnqueueWithHeaders *EnqueueMany   `json:"enqueue_with_headers,omitempty"`
+	DoneMany           *DoneMany      `json:"done_many,omitempty"`
 }
 
 func (m *SessionRequest) Append(b []byte) []byte {
@@ -433,6 +462,7 @@ func (m *SessionRequest) Append(b []byte) []byte {
 	b = appendOptionalMessage(b, 69, m.EnqueueMany)
 	b = appendOptionalMessage(b, 70, m.Postpone)
 	b = appendOptionalMessage(b, 71, m.EnqueueWithHeaders)
+	b = appendOptionalMessage(b, 72, m.DoneMany)
 	return b
 }
 
@@ -529,6 +559,7 @@ type SessionAttached struct {
 	Claims       []Claim      `json:"claims,omitempty"`
 	Members      []Membership `json:"members,omitempty"`
 	KnowsMembers bool         `json:"knows_members,omitempty"`
+	MayMergeDone bool         `json:"may_merge_done,omitempty"`
 }
 
 func (m *SessionAttached) read(r reader) {
@@ -542,6 +573,8 @@ func (m *SessionAttached) read(r reader) {
 			added(&m.Members).read(r.message())
 		case 4:
 			m.KnowsMembers = r.bool()
+		case 5:
+			m.MayMergeDone = r.bool()
 		}
 	}
 }
@@ -574,6 +607,15 @@ func (m *SessionEnded) read(r reader) {
 		switch r.field {
 		case 1:
 			m.Reason = nameOf(r.number(), "UNKNOWN", "EXPIRED", "CLOSED", "TAKEN_OVER", "MOVED")
+		}
+	}
+}
+
+type SessionBusy struct{}
+
+func (m *SessionBusy) read(r reader) {
+	for r.next() {
+		switch r.field {
 		}
 	}
 }
@@ -873,6 +915,22 @@ func (m *Enqueued) read(r reader) {
 	}
 }
 
+type TasksEnded struct {
+	Revision Int      `json:"revision,omitempty"`
+	Results  []string `json:"results,omitempty"`
+}
+
+func (m *TasksEnded) read(r reader) {
+	for r.next() {
+		switch r.field {
+		case 1:
+			m.Revision = Int(r.number())
+		case 2:
+			r.numbers(func(n uint64) { m.Results = append(m.Results, nameOf(n, "TASK_DONE", "TASK_RUNS_AGAIN", "TASK_NOT_OWNED")) })
+		}
+	}
+}
+
 type SessionResponse struct {
 	Session          Int               `json:"session,omitempty"`
 	Sequence         Uint              `json:"sequence,omitempty"`
@@ -881,6 +939,7 @@ type SessionResponse struct {
 	Attached         *SessionAttached  `json:"attached,omitempty"`
 	Kept             *SessionsKept     `json:"kept,omitempty"`
 	Ended            *SessionEnded     `json:"ended,omitempty"`
+	Busy             *SessionBusy      `json:"busy,omitempty"`
 	Claimed          *Claimed          `json:"claimed,omitempty"`
 	Cancelled        *Cancelled        `json:"cancelled,omitempty"`
 	Released         *Released         `json:"released,omitempty"`
@@ -896,6 +955,7 @@ type SessionResponse struct {
 	Consuming        *Consuming        `json:"consuming,omitempty"`
 	TaskEnded        *TaskEnded        `json:"task_ended,omitempty"`
 	Enqueued         *Enqueued         `json:"enqueued,omitempty"`
+	TasksEnded       *TasksEnded       `json:"tasks_ended,omitempty"`
 }
 
 func (m *SessionResponse) read(r reader) {
@@ -915,6 +975,8 @@ func (m *SessionResponse) read(r reader) {
 			made(&m.Kept).read(r.message())
 		case 9:
 			made(&m.Ended).read(r.message())
+		case 11:
+			made(&m.Busy).read(r.message())
 		case 16:
 			made(&m.Claimed).read(r.message())
 		case 17:
@@ -945,6 +1007,8 @@ func (m *SessionResponse) read(r reader) {
 			made(&m.TaskEnded).read(r.message())
 		case 67:
 			made(&m.Enqueued).read(r.message())
+		case 72:
+			made(&m.TasksEnded).read(r.message())
 		}
 	}
 }
@@ -1090,6 +1154,8 @@ func (m *SessionRequest) Set(what any) {
 		m.EnqueueMany = what
 	case *Postpone:
 		m.Postpone = what
+	case *DoneMany:
+		m.DoneMany = what
 	default:
 		panic("conclave: a session has no request of this type")
 	}

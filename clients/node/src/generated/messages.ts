@@ -24,12 +24,14 @@ export interface AttachSession {
   incarnation?: number;
   place?: Place;
   members?: Membership[];
+  can_move?: boolean;
 }
 export const AttachSessionTable = table<AttachSession>([
   { number: 1, name: "secret", type: "bytes", isList: false },
   { number: 2, name: "incarnation", type: "uint64", isList: false },
   { number: 3, name: "place", type: PlaceTable, isList: false },
   { number: 4, name: "members", type: MembershipTable, isList: true },
+  { number: 5, name: "can_move", type: "bool", isList: false },
 ]);
 
 export interface KeepSessions {
@@ -301,6 +303,28 @@ export const PostponeTable = table<Postpone>([
   { number: 4, name: "delay_ms", type: "uint64", isList: false },
 ]);
 
+export interface DoneTask {
+  task?: string;
+  token?: number;
+  result?: Base64;
+  result_too_large?: boolean;
+}
+export const DoneTaskTable = table<DoneTask>([
+  { number: 1, name: "task", type: "string", isList: false },
+  { number: 2, name: "token", type: "int64", isList: false },
+  { number: 3, name: "result", type: "bytes", isList: false },
+  { number: 4, name: "result_too_large", type: "bool", isList: false },
+]);
+
+export interface DoneMany {
+  queue?: string;
+  tasks?: DoneTask[];
+}
+export const DoneManyTable = table<DoneMany>([
+  { number: 1, name: "queue", type: "string", isList: false },
+  { number: 2, name: "tasks", type: DoneTaskTable, isList: true },
+]);
+
 export interface SessionRequest {
   session?: number;
   sequence?: number;
@@ -325,6 +349,7 @@ export interface SessionRequest {
   enqueue_many?: EnqueueMany;
   postpone?: Postpone;
   enqueue_with_headers?: EnqueueMany;
+  done_many?: DoneMany;
 }
 export const SessionRequestTable = table<SessionRequest>([
   { number: 1, name: "session", type: "int64", isList: false },
@@ -350,6 +375,7 @@ export const SessionRequestTable = table<SessionRequest>([
   { number: 69, name: "enqueue_many", type: EnqueueManyTable, isList: false },
   { number: 70, name: "postpone", type: PostponeTable, isList: false },
   { number: 71, name: "enqueue_with_headers", type: EnqueueManyTable, isList: false },
+  { number: 72, name: "done_many", type: DoneManyTable, isList: false },
 ]);
 
 export interface Error {
@@ -381,12 +407,14 @@ export interface SessionAttached {
   claims?: Claim[];
   members?: Membership[];
   knows_members?: boolean;
+  may_merge_done?: boolean;
 }
 export const SessionAttachedTable = table<SessionAttached>([
   { number: 1, name: "ttl_ms", type: "int64", isList: false },
   { number: 2, name: "claims", type: ClaimTable, isList: true },
   { number: 3, name: "members", type: MembershipTable, isList: true },
   { number: 4, name: "knows_members", type: "bool", isList: false },
+  { number: 5, name: "may_merge_done", type: "bool", isList: false },
 ]);
 
 export interface SessionsKept {
@@ -406,6 +434,9 @@ export interface SessionEnded {
 export const SessionEndedTable = table<SessionEnded>([
   { number: 1, name: "reason", type: { values: ["UNKNOWN", "EXPIRED", "CLOSED", "TAKEN_OVER", "MOVED"] }, isList: false },
 ]);
+
+export type SessionBusy = Record<string, never>;
+export const SessionBusyTable = table<SessionBusy>([]);
 
 export interface ClaimState {
   name?: string;
@@ -574,6 +605,15 @@ export const EnqueuedTable = table<Enqueued>([
   { number: 2, name: "results", type: { values: ["ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE"] }, isList: true },
 ]);
 
+export interface TasksEnded {
+  revision?: number;
+  results?: string[];
+}
+export const TasksEndedTable = table<TasksEnded>([
+  { number: 1, name: "revision", type: "int64", isList: false },
+  { number: 2, name: "results", type: { values: ["TASK_DONE", "TASK_RUNS_AGAIN", "TASK_NOT_OWNED"] }, isList: true },
+]);
+
 export interface SessionResponse {
   session?: number;
   sequence?: number;
@@ -582,6 +622,7 @@ export interface SessionResponse {
   attached?: SessionAttached;
   kept?: SessionsKept;
   ended?: SessionEnded;
+  busy?: SessionBusy;
   claimed?: Claimed;
   cancelled?: Cancelled;
   released?: Released;
@@ -597,6 +638,7 @@ export interface SessionResponse {
   consuming?: Consuming;
   task_ended?: TaskEnded;
   enqueued?: Enqueued;
+  tasks_ended?: TasksEnded;
 }
 export const SessionResponseTable = table<SessionResponse>([
   { number: 1, name: "session", type: "int64", isList: false },
@@ -606,6 +648,7 @@ export const SessionResponseTable = table<SessionResponse>([
   { number: 6, name: "attached", type: SessionAttachedTable, isList: false },
   { number: 7, name: "kept", type: SessionsKeptTable, isList: false },
   { number: 9, name: "ended", type: SessionEndedTable, isList: false },
+  { number: 11, name: "busy", type: SessionBusyTable, isList: false },
   { number: 16, name: "claimed", type: ClaimedTable, isList: false },
   { number: 17, name: "cancelled", type: CancelledTable, isList: false },
   { number: 18, name: "released", type: ReleasedTable, isList: false },
@@ -621,4 +664,5 @@ export const SessionResponseTable = table<SessionResponse>([
   { number: 64, name: "consuming", type: ConsumingTable, isList: false },
   { number: 65, name: "task_ended", type: TaskEndedTable, isList: false },
   { number: 67, name: "enqueued", type: EnqueuedTable, isList: false },
+  { number: 72, name: "tasks_ended", type: TasksEndedTable, isList: false },
 ]);

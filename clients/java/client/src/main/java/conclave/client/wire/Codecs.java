@@ -18,7 +18,8 @@ public final class Codecs {
       new Field(1, "secret", Label.PLAIN, FieldType.BYTES),
       new Field(2, "incarnation", Label.PLAIN, FieldType.UINT64),
       new Field(3, "place", Label.PLAIN, PLACE),
-      new Field(4, "members", Label.REPEATED, MEMBERSHIP));
+      new Field(4, "members", Label.REPEATED, MEMBERSHIP),
+      new Field(5, "can_move", Label.PLAIN, FieldType.BOOL));
   private static final Codec KEEP_SESSIONS = new Codec(
       new Field(1, "id", Label.PLAIN, FieldType.UINT64),
       new Field(2, "sessions", Label.REPEATED, FieldType.INT64));
@@ -122,6 +123,14 @@ public final class Codecs {
       new Field(2, "task", Label.PLAIN, FieldType.STRING),
       new Field(3, "token", Label.PLAIN, FieldType.INT64),
       new Field(4, "delay_ms", Label.PLAIN, FieldType.UINT64));
+  private static final Codec DONE_TASK = new Codec(
+      new Field(1, "task", Label.PLAIN, FieldType.STRING),
+      new Field(2, "token", Label.PLAIN, FieldType.INT64),
+      new Field(3, "result", Label.PLAIN, FieldType.BYTES),
+      new Field(4, "result_too_large", Label.PLAIN, FieldType.BOOL));
+  private static final Codec DONE_MANY = new Codec(
+      new Field(1, "queue", Label.PLAIN, FieldType.STRING),
+      new Field(2, "tasks", Label.REPEATED, DONE_TASK));
   public static final Codec SESSION_REQUEST = new Codec(
       new Field(1, "session", Label.PLAIN, FieldType.INT64),
       new Field(2, "sequence", Label.PLAIN, FieldType.UINT64),
@@ -145,7 +154,8 @@ public final class Codecs {
       new Field(67, "enqueue", Label.OPTIONAL, ENQUEUE),
       new Field(69, "enqueue_many", Label.OPTIONAL, ENQUEUE_MANY),
       new Field(70, "postpone", Label.OPTIONAL, POSTPONE),
-      new Field(71, "enqueue_with_headers", Label.OPTIONAL, ENQUEUE_MANY));
+      new Field(71, "enqueue_with_headers", Label.OPTIONAL, ENQUEUE_MANY),
+      new Field(72, "done_many", Label.OPTIONAL, DONE_MANY));
   private static final Codec WATCH_CREATE_REQUEST = new Codec(
       new Field(1, "key", Label.PLAIN, FieldType.BYTES),
       new Field(2, "range_end", Label.PLAIN, FieldType.BYTES),
@@ -173,13 +183,15 @@ public final class Codecs {
       new Field(1, "ttl_ms", Label.PLAIN, FieldType.INT64),
       new Field(2, "claims", Label.REPEATED, CLAIM),
       new Field(3, "members", Label.REPEATED, MEMBERSHIP),
-      new Field(4, "knows_members", Label.PLAIN, FieldType.BOOL));
+      new Field(4, "knows_members", Label.PLAIN, FieldType.BOOL),
+      new Field(5, "may_merge_done", Label.PLAIN, FieldType.BOOL));
   private static final Codec SESSIONS_KEPT = new Codec(
       new Field(1, "id", Label.PLAIN, FieldType.UINT64),
       new Field(2, "gone", Label.REPEATED, FieldType.INT64),
       new Field(3, "failed", Label.REPEATED, FieldType.INT64));
   private static final Codec SESSION_ENDED = new Codec(
       new Field(1, "reason", Label.PLAIN, List.of("UNKNOWN", "EXPIRED", "CLOSED", "TAKEN_OVER", "MOVED")));
+  private static final Codec SESSION_BUSY = new Codec();
   private static final Codec CLAIM_STATE = new Codec(
       new Field(1, "name", Label.PLAIN, FieldType.STRING),
       new Field(2, "token", Label.PLAIN, FieldType.INT64),
@@ -239,6 +251,9 @@ public final class Codecs {
   private static final Codec ENQUEUED = new Codec(
       new Field(1, "revision", Label.PLAIN, FieldType.INT64),
       new Field(2, "results", Label.REPEATED, List.of("ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE")));
+  private static final Codec TASKS_ENDED = new Codec(
+      new Field(1, "revision", Label.PLAIN, FieldType.INT64),
+      new Field(2, "results", Label.REPEATED, List.of("TASK_DONE", "TASK_RUNS_AGAIN", "TASK_NOT_OWNED")));
   public static final Codec SESSION_RESPONSE = new Codec(
       new Field(1, "session", Label.PLAIN, FieldType.INT64),
       new Field(2, "sequence", Label.PLAIN, FieldType.UINT64),
@@ -247,6 +262,7 @@ public final class Codecs {
       new Field(6, "attached", Label.OPTIONAL, SESSION_ATTACHED),
       new Field(7, "kept", Label.OPTIONAL, SESSIONS_KEPT),
       new Field(9, "ended", Label.OPTIONAL, SESSION_ENDED),
+      new Field(11, "busy", Label.OPTIONAL, SESSION_BUSY),
       new Field(16, "claimed", Label.OPTIONAL, CLAIMED),
       new Field(17, "cancelled", Label.OPTIONAL, CANCELLED),
       new Field(18, "released", Label.OPTIONAL, RELEASED),
@@ -261,7 +277,8 @@ public final class Codecs {
       new Field(58, "given_back", Label.OPTIONAL, GIVEN_BACK),
       new Field(64, "consuming", Label.OPTIONAL, CONSUMING),
       new Field(65, "task_ended", Label.OPTIONAL, TASK_ENDED),
-      new Field(67, "enqueued", Label.OPTIONAL, ENQUEUED));
+      new Field(67, "enqueued", Label.OPTIONAL, ENQUEUED),
+      new Field(72, "tasks_ended", Label.OPTIONAL, TASKS_ENDED));
   private static final Codec RESPONSE_HEADER = new Codec(
       new Field(1, "cluster_id", Label.PLAIN, FieldType.UINT64),
       new Field(2, "member_id", Label.PLAIN, FieldType.UINT64),

@@ -86,6 +86,18 @@ public final class Limits {
   public static final int PAGE_BYTES = 1048576;
   /** This is the number of times that a prefix is begun, if its revision is lost between two pages. */
   public static final int PREFIX_READS_MAX = 4;
+  /** This is the largest command that merged enqueues or completions may make, which a server does not yet take for bulk. */
+  public static final int MERGED_BYTES_MAX = 15360;
+  /** This is the number of unanswered enqueues with random names from which further ones gather. */
+  public static final int MERGED_ENQUEUES_UNDER_WAY = 4;
+  /** This is the number of unanswered completions from which further ones gather. */
+  public static final int MERGED_DONES_UNDER_WAY = 2;
+  /** This is the most completions in one operation. */
+  public static final int MERGED_DONES_MAX = 64;
+  /** This is the longest time for which a session holds back new operations in order to move to the leader. */
+  public static final double MOVE_PAUSE_MAX = 0.25;
+  /** This is the shortest time between two tries of a session to move to the leader. */
+  public static final double MOVE_INTERVAL_MIN = 10.0;
   /** This is the number of unanswered gRPC streams after which a client falls back to JSON. */
   public static final int STREAM_TRIES = 2;
   /** This is that number for streams that are cut or refused. */
