@@ -185,11 +185,11 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
       const bool learner =
           !context_.replica().raft().status().voter && !context_.replica().is_serving_replica(context_.options().self);
       const bool corrupt = context_.alarms().is_active(AlarmKind::kCorrupt);
-      // With a full disk this server stops replicating, so clients should use another one.
       const node::StorageState storage = context_.replica().storage_state(context_.now());
-      const bool is_full = storage == node::StorageState::kLogFull;
       const bool has_lost_files = storage == node::StorageState::kFilesLost;
-      // If all disks pause together, a balancer that dropped every server would end leases that they can still renew.
+      // If all disks fill up or pause together, a balancer that dropped every server would end leases that they can
+      // still renew.
+      const bool is_full = storage == node::StorageState::kLogFull && context_.is_stalled();
       const bool is_hanging = storage == node::StorageState::kHanging && context_.is_stalled();
       answer(response_for_checks({{.name = "data_corruption", .failure = corrupt ? "alarm activated: CORRUPT" : ""},
                                   {.name = "data_files", .failure = has_lost_files ? kFilesLostReason : ""},

@@ -75,9 +75,8 @@ class FullDisk(BesideASickVoter):
         wait_until("the new leader reports it", lambda: f"the disk of {leader.name} is full" in self.findings().get("disk_full", ""))
         others = [server for server in self.servers if server is not leader]
         self.assertLess(self.time_to_write(others[0]), LIMIT)
-        code, text = fetch(leader.endpoint, "/readyz")
-        self.assertEqual(code, 503)
-        self.assertIn("[-]disk_space failed: the disk is full", text)
+        wait_until("it is unready", lambda: fetch(leader.endpoint, "/readyz")[0] == 503)
+        self.assertIn("[-]disk_space failed: the disk is full", fetch(leader.endpoint, "/readyz")[1])
         # It can be started again all the same.
         self.assertEqual(leader.stop(), 0)
         leader.start()
@@ -164,6 +163,8 @@ class FullDisk(BesideASickVoter):
         self.assertNotIn("The other servers continue", self.conclave("status", code=UNAVAILABLE))
         self.assertNotRegex(self.conclave("kv", "put", "a", "b", code=None), "leader's disk|quota")
         leader = self.cluster.leader()
+        # A balancer must be left with a server, or leases that can still be renewed would expire.
+        wait_until("the leader is ready", lambda: fetch(leader.endpoint, "/readyz")[0] == 200)
         asked, replaced = (server for server in self.servers if server is not leader)
         # It may have been full before the others. It stores again once a snapshot has freed its log.
         wait_until("the voter that stays has stored everything", lambda: self.has_stored_all(asked), limit=60)
