@@ -58,7 +58,7 @@ conclave_library(conclave_sim_formation
 
 # Whole clusters in fixed steps, under running clients: restores, recoveries, promotions, the moves of a namespace, and bad workers.
 conclave_library(conclave_sim_regions
-  SOURCES move/check.cc move/client.cc move/mover_process.cc move/suite.cc recovery/check.cc recovery/client.cc recovery/suite.cc
+  SOURCES move/caller.cc move/check.cc move/client.cc move/mover_process.cc move/suite.cc recovery/check.cc recovery/client.cc recovery/suite.cc
     region/administrator.cc region/idle_worker_check.cc region/region.cc region/session_link.cc
     workers/fleet.cc workers/pool_scenarios.cc workers/queue_scenarios.cc workers/suite.cc workers/worker.cc
   DEPENDS conclave_api_checks conclave_mover conclave_node conclave_raft_testing conclave_session_core conclave_sim conclave_sim_queues)

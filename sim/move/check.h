@@ -19,6 +19,7 @@ inline constexpr const char* kStayingNamespace = "stay";
 inline constexpr const char* kMovingPool = "pay/shards";
 // It is named like the namespace, so its dead letters lie outside the prefix.
 inline constexpr const char* kMovingQueue = "pay";
+inline constexpr uint32_t kMovingQueueAttempts = 2;
 inline constexpr auto kMovingClaims = std::to_array<const char*>({"pay/lock/0", "pay/lock/1", "pay/election"});
 
 // Returns null if the cluster has no such namespace.
@@ -33,6 +34,11 @@ class MoveCheck {
   void note_task(const std::string& task) { tasks_.insert(task); }
   // A worker has asked for the task to be deleted.
   void note_task_done(const std::string& task) { done_tasks_.insert(task); }
+  // A worker has sent a transaction that deletes the task with this value.
+  void note_transaction(const std::string& value) { deleted_values_.insert(value); }
+  [[nodiscard]] bool may_be_deleted_by_worker(const std::string& value) const {
+    return deleted_values_.contains(value);
+  }
   // Call this after each step, with the newest state of each cluster.
   void check_states(const std::array<const keyspace::Keyspace*, 2>& states);
   // The cluster must have all that was acknowledged.
@@ -56,6 +62,7 @@ class MoveCheck {
   uint64_t last_position_ = 0;
   std::set<std::string> tasks_;
   std::set<std::string> done_tasks_;
+  std::set<std::string> deleted_values_;
   std::array<std::optional<Drain>, 2> drains_;
   std::array<bool, 2> was_open_{};
   uint64_t uses_ = 0;

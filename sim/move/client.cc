@@ -114,24 +114,27 @@ void MoveClient::work_on_items(Instant now, Region* region) {
   for (const auto& [name, item] : std::map(items_.owned())) {
     const std::string resource = coordination::item_key(job_ == Job::kPool ? kMovingPool : kMovingQueue, name);
     use(resource, item.token, job_ == Job::kPool ? kPoolDelay : Duration());
-    if (job_ == Job::kPool ? !items_.is_recalled(name) : !random_.chance(1, 150)) continue;
+    if (job_ == Job::kPool ? !items_.is_recalled(name) : !random_.chance(1, 60)) continue;
     uses_.erase(fmt::format("{} {}", resource, item.token));
     items_.begin_return(name, item.token);
     if (job_ == Job::kPool) {
       (void)session_->give_back(now, kMovingPool, name, item.token);
     } else {
-      end_task(now, region, name, item.token);
+      end_task(now, region, item);
     }
   }
 }
 
-void MoveClient::end_task(Instant now, Region* region, const std::string& task, int64_t token) {
+void MoveClient::end_task(Instant now, Region* region, const client::PoolItem& item) {
+  const std::string& task = item.name;
+  const int64_t token = item.token;
   v1::SessionRequest request;
-  if (random_.chance(1, 3)) {
+  if (random_.coin()) {
     request.mutable_failed()->set_queue(kMovingQueue);
     request.mutable_failed()->set_task(task);
     request.mutable_failed()->set_token(token);
     request.mutable_failed()->set_error(kOwnFailure);
+    request.mutable_failed()->set_retry_after_ms(50);
     (void)session_->submit_queue_request(now, std::move(request));
     return;
   }
@@ -141,9 +144,18 @@ void MoveClient::end_task(Instant now, Region* region, const std::string& task, 
   // Only a server that knows the claim has to accept what it guards.
   const keyspace::Version* const known = server ? region->keyspace(*server).store().live_version(claim) : nullptr;
   if (!server || known == nullptr || known->create != token || random_.coin()) {
-    request.mutable_done()->set_queue(kMovingQueue);
-    request.mutable_done()->set_task(task);
-    request.mutable_done()->set_token(token);
+    const auto fill = [&](auto& done) {
+      done.set_task(task);
+      done.set_token(token);
+      done.set_result(item.value);
+    };
+    if (random_.coin()) {
+      request.mutable_done()->set_queue(kMovingQueue);
+      fill(*request.mutable_done());
+    } else {
+      request.mutable_done_many()->set_queue(kMovingQueue);
+      fill(*request.mutable_done_many()->add_tasks());
+    }
     (void)session_->submit_queue_request(now, std::move(request));
     return;
   }
@@ -152,6 +164,12 @@ void MoveClient::end_task(Instant now, Region* region, const std::string& task, 
   guard.set_key(claim);
   guard.set_target(etcdserverpb::Compare::CREATE);
   guard.set_create_revision(token);
+  etcdserverpb::Compare& is_same = *txn.add_compare();
+  is_same.set_key(coordination::item_key(kMovingQueue, task));
+  is_same.set_target(etcdserverpb::Compare::MOD);
+  is_same.set_result(etcdserverpb::Compare::LESS);
+  is_same.set_mod_revision(token);
+  check_.note_transaction(item.value);
   txn.add_success()->mutable_request_delete_range()->set_key(coordination::item_key(kMovingQueue, task));
   const std::string result_key = fmt::format("pay/result/{}-{}", task, token);
   etcdserverpb::PutRequest& put = *txn.add_success()->mutable_request_put();

@@ -55,7 +55,7 @@ class MoveClient {
   void ask_for_work(Instant now);
   void work_on(Instant now, Claim& claim, uint64_t mean_steps);
   void work_on_items(Instant now, Region* region);
-  void end_task(Instant now, Region* region, const std::string& task, int64_t token);
+  void end_task(Instant now, Region* region, const client::PoolItem& item);
   void read_completions(const std::array<Region*, 2>& regions);
   void use(const std::string& resource, int64_t token, Duration delay);
 

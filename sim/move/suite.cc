@@ -12,6 +12,7 @@
 #include "conclave/v1/pool.pb.h"
 #include "conclave/v1/queue.pb.h"
 #include "etcd/rpc.pb.h"
+#include "sim/move/caller.h"
 #include "sim/move/client.h"
 #include "sim/move/mover_process.h"
 #include "sim/region/administrator.h"
@@ -118,6 +119,7 @@ class MoveRun final : private env::Clock {
     }
     count_states();
     for (MoveClient& client : clients_) client.step(now_, reachable_);
+    caller_.step(now_, reachable_);
     for (MoverProcess& mover : movers_) mover.step(now_, reachable_, has_faults_);
     std::erase_if(movers_, [this](const MoverProcess& mover) {
       if (mover.end() != nullptr && is_verbose_)
@@ -173,7 +175,9 @@ class MoveRun final : private env::Clock {
       insist("/conclave.v1.Pools/Create", pool);
       v1::CreateQueue queue;
       queue.set_name(kMovingQueue);
-      queue.mutable_settings()->set_attempts(2);
+      queue.mutable_settings()->set_attempts(kMovingQueueAttempts);
+      queue.mutable_settings()->set_keep_result_ms(3'600'000);
+      queue.mutable_settings()->set_open(true);
       insist("/conclave.v1.Queues/Create", queue);
       for (int item = 0; item < 4; ++item) {
         etcdserverpb::PutRequest put;
@@ -277,7 +281,7 @@ class MoveRun final : private env::Clock {
     }
     const size_t side = random_.below(2);
     if (put_ || reachable_.at(side) == nullptr || !random_.chance(1, 10)) return;
-    const bool is_task = random_.coin();
+    const bool is_task = random_.chance(1, 5);
     etcdserverpb::PutRequest put;
     // The names are in another order than the keys' creation.
     put.set_key(fmt::format("{}/{:x}", is_task ? kMovingQueue : "pay/keys", random_.next()));
@@ -346,6 +350,7 @@ class MoveRun final : private env::Clock {
   bool has_faults_ = false;
   MoveCheck check_;
   std::vector<MoveClient> clients_;
+  MoveCaller caller_{random_.fork(), check_, result_.counts};
   std::vector<LateCall> late_calls_;
   std::list<MoverProcess> movers_;
   std::optional<Put> put_;
@@ -369,7 +374,8 @@ void add_move_suite() {
              .expected_counts = {"DISCARDING", "EXPIRING", "MOVED", "aborts", "crashes", "destinations given up",
                                  "holders asked to give back", "moves back", "tasks completed while draining",
                                  "moves with access control", "moves with limits", "moves with a schedule",
-                                 "moves after a swap", "moves during a permit"}});
+                                 "results read after a move", "deaths read after a move", "moves after a swap",
+                                 "moves during a permit"}});
 }
 
 }  // namespace conclave::sim
