@@ -1,8 +1,10 @@
 #!/usr/bin/python3
 """What a program gets from Conclave's libraries, and from their peers': one process beside three servers with real disks.
 
-Each round runs both sides of a row, and begins with the other side than the round before. A ratio is the median of those within
-the rounds. For locks, each library talks to its cluster's leader. For tasks, Conclave's libraries get all three endpoints, and
+Conclave's cluster first runs 560,000 tasks, which fills its history. Each round runs both sides of a row, and begins with the other side
+than the round before. A ratio is the median of those within the rounds.
+
+For locks, each library talks to its cluster's leader. For tasks, Conclave's libraries get all three endpoints, and
 the peers' talk to the node that leads their queue. Redis is one server without replicas. The rows of Go and Node.js also have the
 CPU time for each task or lock, as that of the program plus that of the servers. Ends with 1 if a row could not be measured.
 """
@@ -17,6 +19,7 @@ import shutil
 import statistics
 import sys
 import tempfile
+from collections.abc import Callable
 
 from measure import nats, rabbitmq, redis
 from measure.system import FAILURES, Failed, run
@@ -65,10 +68,19 @@ class Servers:
         return ["--endpoints", self.endpoints, "--pids", ",".join(map(str, self.pids))]
 
 
-def go_program() -> str:
-    program = str(BUILD / "bench-go")
-    run([current_go.find(ROOT / "bench/go"), "build", "-C", str(ROOT / "bench/go"), "-o", program, "."], 1200)
-    return program
+Side = Callable[[], dict[str, float]]
+
+
+@functools.cache
+def go_program(checkout: pathlib.Path = ROOT) -> str:
+    """Builds today's program with the library of that checkout."""
+    go, program = current_go.find(ROOT / "bench/go"), BUILD / f"go-{checkout.name}/bench"
+    program.parent.mkdir(exist_ok=True)
+    modules = (ROOT / "bench/go/go.mod").read_text().replace("../../clients/go", str(checkout / "clients/go"))
+    (program.parent / "go.mod").write_text(modules)
+    shutil.copy(ROOT / "bench/go/go.sum", program.parent)
+    run([go, "build", "-C", str(ROOT / "bench/go"), "-modfile", str(program.parent / "go.mod"), "-o", str(program), "."], 1200)
+    return str(program)
 
 
 def python_with_aio_pika() -> str:
@@ -78,17 +90,17 @@ def python_with_aio_pika() -> str:
 
 
 @functools.cache
-def node_packages() -> str:
-    """Returns a folder with the peers, and with our library as users get it."""
+def node_packages(checkout: pathlib.Path = ROOT) -> str:
+    """Returns a folder with the peers, and with the library of that checkout as users get it."""
     if not shutil.which("npm"):
         raise Failed("Node.js and npm are not installed")
-    directory = BUILD / "node"
+    directory = BUILD / f"node-{checkout.name}"
     try:
         npm.install(ROOT / "bench/node", directory)
     except SystemExit:
         raise Failed("npm cannot install the packages of bench/node") from None
     with tempfile.TemporaryDirectory() as packages:
-        run([str(ROOT / "tools/package/libraries.py"), "--only", "node", packages], 600)
+        run([str(checkout / "tools/package/libraries.py"), "--only", "node", packages], 600)
         (tarball,) = pathlib.Path(packages).glob("*.tgz")
         library = directory / "node_modules/conclave-client"
         library.mkdir(exist_ok=True)
@@ -96,8 +108,8 @@ def node_packages() -> str:
     return str(directory)
 
 
-def last_json(command: list[str], limit: int) -> dict[str, float]:
-    figures: dict[str, float] = json.loads(run(command, limit).splitlines()[-1])
+def last_json(command: list[str], limit: int, environment: dict[str, str] | None = None) -> dict[str, float]:
+    figures: dict[str, float] = json.loads(run(command, limit, environment).splitlines()[-1])
     return figures
 
 
@@ -107,15 +119,20 @@ def cpu_of(rounds: list[dict[str, float]]) -> str:
 
 
 def alternate(ours: list[str], theirs: list[str], field: str, options: argparse.Namespace) -> Figures:
+    limit = options.seconds * 10 + 120
+    return alternate_sides(lambda: last_json(ours, limit), lambda: last_json(theirs, limit), field, options)
+
+
+def alternate_sides(ours: Side, theirs: Side, field: str, options: argparse.Namespace) -> Figures:
     our_rounds: list[dict[str, float]] = []
     their_rounds: list[dict[str, float]] = []
     sides, rates = [(ours, our_rounds), (theirs, their_rounds)], []
     for _ in range(options.rounds):
-        for command, rounds in sides:
+        for side, rounds in sides:
             os.sync()  # or this side would wait for what the other has written
-            rounds.append(last_json(command, options.seconds * 10 + 120))
+            rounds.append(side())
             if not rounds[-1][field]:
-                raise Failed(f"{' '.join(command)} got nothing done")
+                raise Failed("a side got nothing done")
         sides.reverse()
         our_rate, their_rate = our_rounds[-1][field], their_rounds[-1][field]
         print(f"  {our_rate:.0f} and {their_rate:.0f}", file=sys.stderr, flush=True)
@@ -130,6 +147,12 @@ def empty_directory(stack: contextlib.ExitStack, name: str) -> pathlib.Path:
     directory.mkdir()
     stack.callback(shutil.rmtree, directory, ignore_errors=True)
     return directory
+
+
+def start_conclave(stack: contextlib.ExitStack, binary: pathlib.Path, name: str, checkout: pathlib.Path = ROOT) -> cluster.Cluster:
+    servers: cluster.Cluster = stack.enter_context(cluster.Cluster("conclave", 3, str(binary), directory=empty_directory(stack, name)))
+    run([go_program(checkout), "-load", "fill", "-endpoints", servers.endpoints], 900)
+    return servers
 
 
 def start_rabbitmq(stack: contextlib.ExitStack) -> Servers:
@@ -166,13 +189,12 @@ def measure_java(peer: str, flags: list[str], options: argparse.Namespace) -> Fi
     return Figures(figures["conclave_64"], figures[f"{peer}_64"], figures["ratio_64"])
 
 
-def measure(row: str, options: argparse.Namespace) -> Figures:
+def measure(row: str, servers: cluster.Cluster, options: argparse.Namespace) -> Figures:
     if row == "java-locks":
         return measure_java("jetcd", [], options)
     with contextlib.ExitStack() as stack:
         if row == "java-tasks":
             return measure_java("amqp", ["--amqp", start_rabbitmq(stack).endpoints], options)
-        servers = stack.enter_context(cluster.Cluster("conclave", 3, str(options.conclave), directory=empty_directory(stack, "conclave")))
         if row == "python-tasks":
             program = [python_with_aio_pika(), str(ROOT / "bench/python_tasks.py"), "--seconds", str(options.seconds)]
             return alternate([*program, "--endpoints", servers.endpoints], [*program, "--amqp", f"amqp://{start_rabbitmq(stack).endpoints}/"],
@@ -199,26 +221,37 @@ def measure(row: str, options: argparse.Namespace) -> Figures:
         return alternate([*program, *ours.go_flags()], [*program, *peer.go_flags(), "-library", library], "per_second", options)
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def add_options(parser: argparse.ArgumentParser, rows: dict[str, str]) -> None:
     parser.add_argument("--conclave", default=ROOT / "build/release/conclave", type=lambda path: pathlib.Path(path).absolute())
-    parser.add_argument("--rows", nargs="+", choices=list(ROWS), default=list(ROWS))
+    parser.add_argument("--rows", nargs="+", choices=list(rows), default=list(rows))
     parser.add_argument("--rounds", type=int, choices=range(1, 100), default=5, metavar="N")
     parser.add_argument("--seconds", type=int, choices=range(1, 600), default=3, metavar="N", help="of each measurement")
-    options = parser.parse_args()
-    BUILD.mkdir(parents=True, exist_ok=True)
-    lines, code = [f"{'a second':<70}{'conclave':>10}{'peer':>10}{'ratio':>8}{'our CPU, us':>16}{'their CPU, us':>16}"], 0
-    for row in options.rows:
-        print(ROWS[row], file=sys.stderr, flush=True)
+
+
+def print_table(other: str, rows: dict[str, Callable[[], Figures]]) -> int:
+    """Returns the exit code."""
+    lines, code = [f"{'a second':<70}{'conclave':>10}{other:>10}{'ratio':>8}{'our CPU, us':>16}{'their CPU, us':>16}"], 0
+    for title, measure_row in rows.items():
+        print(title, file=sys.stderr, flush=True)
         try:
-            figures = measure(row, options)
-            lines.append(f"{ROWS[row]:<70}{figures.ours:>10.0f}{figures.theirs:>10.0f}{figures.ratio:>8.2f}"
+            figures = measure_row()
+            lines.append(f"{title:<70}{figures.ours:>10.0f}{figures.theirs:>10.0f}{figures.ratio:>8.2f}"
                          f"{figures.our_cpu:>16}{figures.their_cpu:>16}".rstrip())
         except (*FAILURES, current_go.Missing) as error:
-            lines.append(f"{ROWS[row]}: not measured: {error}")
+            lines.append(f"{title}: not measured: {error}")
             code = 1
     print("\n".join(lines))
     return code
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    add_options(parser, ROWS)
+    options = parser.parse_args()
+    BUILD.mkdir(parents=True, exist_ok=True)
+    with contextlib.ExitStack() as stack:
+        servers = start_conclave(stack, options.conclave, "conclave")
+        return print_table("peer", {ROWS[row]: functools.partial(measure, row, servers, options) for row in options.rows})
 
 
 if __name__ == "__main__":

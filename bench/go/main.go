@@ -24,12 +24,12 @@ import (
 )
 
 var (
-	load      = flag.String("load", "locks", "locks, tasks or idle")
+	load      = flag.String("load", "locks", "locks, tasks, jobs, starts, puts, fill or idle")
 	library   = flag.String("library", "conclave", "conclave, etcd for locks, or amqp or nats for tasks")
 	endpoints = flag.String("endpoints", os.Getenv("CONCLAVE_ENDPOINTS"), "the servers")
 	holders   = flag.Int("holders", 64, "goroutines that take locks")
 	locks     = flag.Int("locks", 64, "the locks that they share")
-	clients   = flag.Int("clients", 1, "the clients of Conclave that they share")
+	clients   = flag.Int("clients", 1, "the clients of Conclave that they, or the producers and handlers, share")
 	pids      = flag.String("pids", "", "the servers' processes on this Linux machine, whose CPU time is then reported")
 	duration  = flag.Duration("for", 3*time.Second, "the length of the measurement, which follows a third as much of warming up")
 	profile   = flag.String("profile", "", "a file for a profile of the CPU time")
@@ -108,6 +108,16 @@ func main() {
 		locksOfEtcd()
 	case "tasks conclave":
 		tasksOfConclave()
+	case "jobs conclave":
+		jobsOfConclave()
+	case "starts conclave":
+		startsOfConclave()
+	case "puts conclave":
+		client := connect()
+		defer client.Close()
+		measureLocks(func(name string) func() { return func() { must(client.Put(ctx, name, value)) } })
+	case "fill conclave":
+		fillHistory()
 	case "tasks amqp":
 		tasksOfRabbitMQ()
 	case "tasks nats":

@@ -23,6 +23,8 @@ const (
 	producers  = 64
 	handlers   = 64
 	waitingMax = 4096
+	// With the default of 256 MiB.
+	tasksOfFullHistory = 560_000
 	// RabbitMQ's manual recommends a prefetch of 100 to 300.
 	prefetch = 256
 )
@@ -39,37 +41,62 @@ func onTask() {
 }
 
 // measureTasks runs the producers, each of which waits for the acknowledgement of one task before it adds the next.
-func measureTasks(enqueue func()) {
+func measureTasks(enqueue func(producer int)) { produceWhile(measure, enqueue) }
+
+func produceWhile(wait func(), enqueue func(producer int)) {
 	var isOver atomic.Bool
 	var running sync.WaitGroup
-	for range producers {
+	for producer := range producers {
 		running.Go(func() {
 			for !isOver.Load() {
 				waiting <- struct{}{}
-				enqueue()
+				enqueue(producer)
 			}
 		})
 	}
-	measure()
+	wait()
 	isOver.Store(true)
 	running.Wait()
 }
 
-func tasksOfConclave() {
-	client := connect()
-	defer client.Close()
-	must(client.CreateQueue(ctx, queue, conclave.QueueSettings{}))
-	var working sync.WaitGroup
-	working.Go(func() {
-		must(0, client.Work(ctx, queue, func(context.Context, *conclave.Task) error {
-			onTask()
-			return nil
-		}, conclave.WorkOptions{AtOnce: handlers}))
+func tasksOfConclave() { runTasks(measure) }
+
+// fillHistory runs so many tasks that the servers' history is full, as it is in a cluster that has been in use.
+func fillHistory() {
+	runTasks(func() {
+		for operations.Load() < tasksOfFullHistory {
+			time.Sleep(10 * time.Millisecond)
+		}
 	})
-	measureTasks(func() { must(client.Enqueue(ctx, queue, conclave.NewTask{Value: value})) })
-	client.Drain()
+}
+
+func runTasks(wait func()) {
+	all := make([]*conclave.Client, max(*clients, 1))
+	var working sync.WaitGroup
+	for i := range all {
+		all[i] = connect()
+		defer all[i].Close()
+		must(all[i].CreateQueue(ctx, queue, conclave.QueueSettings{}))
+		working.Go(func() {
+			must(0, all[i].Work(ctx, queue, func(context.Context, *conclave.Task) error {
+				onTask()
+				return nil
+			}, conclave.WorkOptions{AtOnce: handlers / len(all)}))
+		})
+	}
+	produceWhile(wait, func(producer int) { must(all[producer%len(all)].Enqueue(ctx, queue, conclave.NewTask{Value: value})) })
+	awaitAllHandled()
+	for _, client := range all {
+		client.Drain()
+	}
 	working.Wait()
-	must(0, client.DeleteQueue(ctx, queue))
+	must(0, all[0].DeleteQueue(ctx, queue))
+}
+
+func awaitAllHandled() {
+	for len(waiting) > 0 {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // tasksOfRabbitMQ has a connection each for publishing and consuming, and the queue's leader at their server.
@@ -89,7 +116,7 @@ func tasksOfRabbitMQ() {
 			}
 		})
 	}
-	measureTasks(func() {
+	measureTasks(func(int) {
 		message := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: value}
 		if !must(publishing.PublishWithDeferredConfirmWithContext(ctx, "", queue, false, false, message)).Wait() {
 			log.Fatal("RabbitMQ has refused a message")
@@ -129,7 +156,7 @@ func tasksOfNATS() {
 			}
 		})
 	}
-	measureTasks(func() { must(publishing.Publish(ctx, queue, value)) })
+	measureTasks(func(int) { must(publishing.Publish(ctx, queue, value)) })
 	closed := subscription.Closed()
 	subscription.Drain()
 	<-closed

@@ -13,7 +13,10 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 
-/** The program of bench/java_client.py: Bench ENDPOINT locks|idle|empty, or Bench ENDPOINTS tasks RABBITMQ. It ends with its input. */
+/**
+ * The program of bench/java_client.py: Bench ENDPOINT locks|idle|empty, or Bench ENDPOINTS tasks [RABBITMQ]. It ends
+ * with its input.
+ */
 final class Bench {
   interface Step {
     void take(String name) throws Exception;
@@ -23,7 +26,7 @@ final class Bench {
     if (arguments[1].equals("locks")) {
       compareLocks(arguments[0]);
     } else if (arguments[1].equals("tasks")) {
-      compare(Tasks.ofConclave(arguments[0]), Tasks.ofRabbitMq(arguments[2]));
+      compare(Tasks.ofConclave(arguments[0]), arguments.length > 2 ? Tasks.ofRabbitMq(arguments[2]) : null);
     } else {
       if (arguments[1].equals("idle")) {
         ConclaveClient.connect(arguments[0]).lock("idle");
