@@ -16,6 +16,7 @@
 #include "coordination/work/balance_records.h"
 #include "coordination/work/declaration.h"
 #include "coordination/work/failure_streak.h"
+#include "coordination/work/part_results.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "coordination/work/task_attachments.h"
@@ -46,7 +47,7 @@ void check_records(ByteView bytes) {
   check_record<WorkerRecord>(bytes);
   check_record<ConsumerRecord>(bytes);
   check_record<TaskRecord>(bytes);
-  check_record<EnqueueResults>(bytes);
+  check_record<PartResults>(bytes);
   check_record<LossRecord>(bytes);
   check_record<ReleaseRecord>(bytes);
   check_record<WeightRecord>(bytes);

@@ -53,6 +53,7 @@ void add_session_clients(NodeKnobs& knobs, Random& random, WorkloadFocus focus, 
   if (random.coin()) knobs.sessions.rechecks_per_turn = 1;
   if (random.coin()) knobs.sessions.lease_keys_per_turn = 1;
   if (random.coin()) knobs.sessions.redirects_per_second = 1;
+  if (random.coin()) knobs.sessions.busy_operations_per_second = 0;
   if (is_fault_free || random.chance(1, 8)) knobs.client_fault_interval = Duration();
   if (focus == WorkloadFocus::kLocks || random.coin()) knobs.shared_percent = random.between(uint64_t{30}, 100);
   if (focus == WorkloadFocus::kGroups || random.coin()) {
@@ -101,6 +102,8 @@ void add_layers_suite() {
                                "queue_worker_probed",
                                // A task must start between the planning of a purge's step and its command.
                                "queue_purge_skips_ahead",
+                               // The leader must be deposed, or lose its quorum, with such an entry in flight.
+                               "queue_assigning_enqueue_unknown", "session_decision_left_out",
                                // This suite has no schedules. The schedules suite demands these marks.
                                "schedule_fired", "schedule_reset", "schedule_run_dropped", "schedule_waits_for_clocks",
                                // This suite moves no namespace.

@@ -19,6 +19,19 @@ constexpr Duration kMeanCooperativeWorkTime = milliseconds(30);
 // A timer of this length outlasts the run, so it stays behind unless it is cleaned up.
 constexpr uint64_t kEndlessMs = 3'600'000;
 
+std::string result_of(const client::PoolItem& task) {
+  return fmt::format("{} under {}", task.value, task.token);
+}
+
+v1::SessionRequest done_request_of(const std::string& queue, const client::PoolItem& task) {
+  v1::SessionRequest request;
+  request.mutable_done()->set_queue(queue);
+  request.mutable_done()->set_task(task.name);
+  request.mutable_done()->set_token(task.token);
+  request.mutable_done()->set_result(result_of(task));
+  return request;
+}
+
 }  // namespace
 
 QueueWorker::~QueueWorker() {
@@ -56,10 +69,13 @@ void QueueWorker::enqueue() {
   v1::SessionRequest request;
   v1::Enqueue& enqueue = *request.mutable_enqueue();
   enqueue.set_queue(draw_queue(knobs_, random_));
-  enqueue.set_task(draw_task(knobs_, random_));
-  enqueue.set_payload(NodeCheck::kRepeatableValuePrefix + cluster_.next_value());
-  if (random_.chance(1, 3)) enqueue.set_delay_ms(random_.below(3000));
-  submit_request(request, enqueue.queue());
+  // The later ones of a burst are planned before the first is applied.
+  for (uint64_t count = random_.chance(1, 4) ? 3 : 1; count > 0; --count) {
+    enqueue.set_task(draw_task(knobs_, random_));
+    enqueue.set_payload(NodeCheck::kRepeatableValuePrefix + cluster_.next_value());
+    enqueue.set_delay_ms(random_.chance(1, 3) ? random_.below(3000) : 0);
+    submit_request(request, enqueue.queue());
+  }
 }
 
 void QueueWorker::enqueue_many() {
@@ -155,10 +171,17 @@ void QueueWorker::handle_event(const client::SessionEvent& event) {
     if (!is_over) return;
     for (auto& [queue, book] : tasks_by_queue_) apply_item_changes(queue, book.lose_all());
   } else if (const auto* ended = std::get_if<client::OperationEnded>(&event)) {
-    const auto found = pending_reports_.find(ended->operation);
-    if (found == pending_reports_.end()) return;
-    tasks_by_queue_[found->second.queue].end_return(found->second.item.name, found->second.item.token);
-    pending_reports_.erase(found);
+    // The C++ core gives up on a DoneMany that is refused again and again.
+    const bool goes_singly = merged_reports_.erase(ended->operation) > 0 && ended->outcome != client::Outcome::kDone &&
+                             owner_.session_core().state() < client::SessionState::kExpired;
+    while (const auto reported = pending_reports_.extract(ended->operation)) {
+      const Task& task = reported.mapped();
+      if (goes_singly) {
+        report(task, done_request_of(task.queue, task.item));
+      } else {
+        tasks_by_queue_[task.queue].end_return(task.item.name, task.item.token);
+      }
+    }
   }
 }
 
@@ -166,6 +189,7 @@ void QueueWorker::apply_item_changes(const std::string& queue, const std::vector
   for (const auto& [kind, item] : changes) {
     if (kind == client::OwnedItems::Change::Kind::kLost) {
       checks_.ownership.note_work_stopped(queue, item.name, item.token);
+      last_lost_task_[queue] = item;
       continue;
     }
     if (kind != client::OwnedItems::Change::Kind::kAssigned) continue;
@@ -201,11 +225,11 @@ void QueueWorker::finish_task(const Task& task) {
   } else if (draw > 16) {
     complete_by_transaction(task);
     return;
+  } else if (draw > 11) {
+    complete_together(task);
+    return;
   } else {
-    request.mutable_done()->set_queue(task.queue);
-    request.mutable_done()->set_task(task.item.name);
-    request.mutable_done()->set_token(task.item.token);
-    request.mutable_done()->set_result(fmt::format("{} under {}", task.item.value, task.item.token));
+    request = done_request_of(task.queue, task.item);
   }
   report(task, std::move(request));
 }
@@ -228,10 +252,35 @@ v1::SessionRequest QueueWorker::draw_failure(const Task& task) {
 }
 
 void QueueWorker::report(const Task& task, v1::SessionRequest request) {
+  const uint64_t operation = owner_.session_core().submit_queue_request(owner_.now(), std::move(request));
+  note_report(operation, task);
+  owner_.note_pool_operation(operation, client::worker_name(task.queue, "w"));
+}
+
+void QueueWorker::note_report(uint64_t operation, const Task& task) {
   tasks_by_queue_[task.queue].begin_return(task.item.name, task.item.token);
   checks_.ownership.note_work_stopped(task.queue, task.item.name, task.item.token);
+  pending_reports_.emplace(operation, task);
+}
+
+// Completes the task with others of its queue, and perhaps with one that the worker has lost.
+void QueueWorker::complete_together(const Task& task) {
+  std::vector<client::PoolItem> parts;
+  if (auto lost = last_lost_task_.extract(task.queue)) parts.push_back(std::move(lost.mapped()));
+  for (const auto& [name, item] : tasks_by_queue_[task.queue].owned()) {
+    if (name == task.item.name || (name != kFailingTask && name != kCrashingTask)) parts.push_back(item);
+  }
+  v1::SessionRequest request;
+  request.mutable_done_many()->set_queue(task.queue);
+  for (const client::PoolItem& item : parts) {
+    v1::DoneTask& part = *request.mutable_done_many()->add_tasks();
+    part.set_task(item.name);
+    part.set_token(item.token);
+    part.set_result(result_of(item));
+  }
   const uint64_t operation = owner_.session_core().submit_queue_request(owner_.now(), std::move(request));
-  pending_reports_[operation] = task;
+  merged_reports_.insert(operation);
+  for (const client::PoolItem& item : parts) note_report(operation, {.queue = task.queue, .item = item});
   owner_.note_pool_operation(operation, client::worker_name(task.queue, "w"));
 }
 

@@ -1,9 +1,10 @@
-// A simulated queue consumer with a varying capacity. It completes each task (through its session or an etcd
+// A simulated queue consumer with a varying capacity. It completes each task (alone, with others, or by an etcd
 // transaction), fails it, returns it, hangs, or crashes. It also enqueues tasks, with every option. It reports to
 // QueueChecks.
 #pragma once
 
 #include <map>
+#include <set>
 #include <string>
 
 #include "base/random.h"
@@ -51,6 +52,8 @@ class QueueWorker final : public OwnershipBeliefs::ClientView {
   void apply_item_changes(const std::string& queue, const std::vector<client::OwnedItems::Change>& changes);
   void finish_task(const Task& task);
   void report(const Task& task, v1::SessionRequest request);
+  void complete_together(const Task& task);
+  void note_report(uint64_t operation, const Task& task);
   [[nodiscard]] v1::SessionRequest draw_failure(const Task& task);
   void complete_by_transaction(const Task& task);
 
@@ -61,7 +64,9 @@ class QueueWorker final : public OwnershipBeliefs::ClientView {
   Random random_;
   bool is_cooperative_ = false;
   std::map<std::string, client::OwnedItems> tasks_by_queue_;  // keyed by queue name
-  std::map<uint64_t, Task> pending_reports_;  // tasks whose result is being reported, keyed by operation id
+  std::multimap<uint64_t, Task> pending_reports_;  // tasks whose result is being reported, keyed by operation id
+  std::set<uint64_t> merged_reports_;
+  std::map<std::string, client::PoolItem> last_lost_task_;  // by queue
 };
 
 }  // namespace conclave::sim

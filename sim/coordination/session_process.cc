@@ -145,6 +145,10 @@ void SessionProcess::flush_sessions() {
 void SessionProcess::connect() {
   if (link_ != nullptr) return;
   server_ = returns_to_stalled_server_ ? stalled_link_->node() : context_.cluster.pick_server(server_);
+  if (const size_t leader = context_.cluster.leader();
+      std::exchange(moves_to_leader_, false) && !returns_to_stalled_server_ && leader != SIZE_MAX) {
+    server_ = leader;
+  }
   link_ = std::make_shared<SessionLink>(context_.world, context_.cluster, random_.fork(), server_, *this);
   connecting_since_ = now();
   link_->connect();
@@ -217,6 +221,11 @@ void SessionProcess::on_link_response(const v1::SessionResponse& response) {
   if (client::is_move_request(response)) {
     ++context_.result.counts["clients asked to move"];
     switch_server();
+  } else if (response.has_busy() && injects_faults()) {
+    // The libraries first let their operations end, but nothing may depend on that.
+    ++context_.result.counts["busy clients that moved to the leader"];
+    moves_to_leader_ = true;
+    switch_server();
   }
 }
 
@@ -226,6 +235,7 @@ void SessionProcess::randomize_request(v1::SessionRequest& request) {
   if (request.has_acquire() && !request.acquire().try_() && random_.chance(1, 20)) {
     request.mutable_acquire()->set_up_to_ms(1 + random_.below(500));
   }
+  if (request.has_attach()) request.mutable_attach()->set_can_move(true);
   // Claim to have seen a future index, as a client would after the cluster was restored from a backup.
   if (request.has_attach() && random_.chance(1, 100)) request.mutable_attach()->mutable_place()->set_index(UINT32_MAX);
 }

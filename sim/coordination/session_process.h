@@ -101,6 +101,7 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   std::shared_ptr<SessionLink> stalled_link_;  // its requests wait at the server
   bool returns_to_stalled_server_ = false;
   size_t server_ = SIZE_MAX;
+  bool moves_to_leader_ = false;
   bool is_link_up_ = false;
   Instant connecting_since_{};
   std::map<size_t, Instant> unreachable_until_;  // the true time until which each server is unreachable

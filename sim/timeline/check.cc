@@ -101,7 +101,7 @@ void TimelineCheck::judge_end(const GrantId& id, Life& life) const {
     life.causes = {header.term != Term() ? "expired" : header.kind == CommandKind::kLeaseExpire ? "killed" : "closed"};
   } else if (is_own && life.is_task && task != task_revisions_.end() && task->second > token) {
     life.causes = {"replaced"};
-  } else if (is_own && found->second.has_done()) {
+  } else if (is_own && (found->second.has_done() || found->second.has_done_many())) {
     life.causes = {"done"};
   } else if (is_own && found->second.has_failed()) {
     life.causes = {task == task_revisions_.end() ? "dead" : "failed"};

@@ -15,6 +15,8 @@ inline constexpr uint64_t kClaimsFeatureLevel = 10;
 inline constexpr uint64_t kNameOwnersFeatureLevel = 13;
 // From this level on, the records of tasks say how they have ended (coordination/work/task_endings.h).
 inline constexpr uint64_t kEndRecordsFeatureLevel = 13;
+// From this level on, all servers know DoneMany, and that a session's command can carry a decision of the leader.
+inline constexpr uint64_t kMergedEntriesFeatureLevel = 13;
 
 // The floor, which is the highest level of the previous release. Only replay and the decoders deal with lower levels.
 inline constexpr uint64_t kFeatureLevelMin = 12;

@@ -18,6 +18,8 @@ conclave_library(conclave_coordination
     work/large_entry.cc queue/pass_call.cc inspection/team_sessions.cc work/declaration.cc work/task_attachments.cc work/item_errors.cc
     queue/outcome_call.cc queue/task_description.cc queue/attempt_history.cc queue/purge_call.cc queue/retry_call.cc
     inspection/break_session_call.cc names/name_owners.cc queue/result_room.cc work/task_endings.cc
+    work/part_results.cc queue/completions.cc queue/done_many_operation.cc queue/enqueues_in_flight.cc
+    queue/assignment_with_enqueue.cc session/busy_sessions.cc
   DEPENDS conclave_access conclave_base conclave_calendar conclave_keyspace conclave_proto
   PRIVATE_NAMES kFormatVersion kRetryDelay)
 
@@ -35,6 +37,7 @@ conclave_test(coordination_test
     timer/timers_test.cc pool/balance_test.cc pool/failures_test.cc queue/consumer_failures_test.cc
     queue/away_test.cc queue/bad_days_test.cc session/old_requests_test.cc queue/turns_test.cc
     queue/attempt_history_test.cc queue/backlog_test.cc common/command_builder_test.cc
+    queue/done_many_test.cc queue/assignment_with_enqueue_test.cc session/busy_sessions_test.cc
   DEPENDS conclave_coordination_checks)
 
 conclave_test(coordination_script_test SOURCES script_test.cc DEPENDS conclave_coordination_checks)

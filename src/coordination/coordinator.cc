@@ -83,6 +83,7 @@ void Coordinator::Impl::request(Instant now, StreamId id, v1::SessionRequest&& r
       elections.observers().stop(id, session, request.stop_observing().name());
       return;
     default:
+      busy_sessions.on_operation(now, session);
       operations.submit(now, id, std::move(request));
   }
 }
@@ -150,7 +151,9 @@ void Coordinator::on_applied(Instant now, const keyspace::Applied& applied, Back
   }
   impl_->wake_parked_operations(now, applied);
   impl_->run_deferred(now);
-  impl_->propose(now);
+  // Most primitives have one command in flight at a time. If that were made after the first of several entries, what
+  // the others bring would wait for a further commit.
+  if (!impl_->backend.has_entries_to_apply()) impl_->propose(now);
 }
 
 void Coordinator::Impl::follow_large_entry(Instant now, const keyspace::Applied& applied) {

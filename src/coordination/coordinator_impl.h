@@ -13,6 +13,7 @@
 #include "coordination/queue/queue_primitive.h"
 #include "coordination/queue/task_cleanup.h"
 #include "coordination/schedule/schedules.h"
+#include "coordination/session/busy_sessions.h"
 #include "coordination/session/session_lifecycle.h"
 #include "coordination/session/session_renewer.h"
 #include "coordination/timer/timers.h"
@@ -57,9 +58,10 @@ class Coordinator::Impl {
   RevokedWaiters revoked_waiters{parts, claims};
   Schedules schedules{parts};
   AwayMarks away_marks{parts};
-  const std::array<Primitive*, 11> primitives{&timers,          &locks,     &elections,    &groups,
+  BusySessions busy_sessions{parts};
+  const std::array<Primitive*, 12> primitives{&timers,          &locks,     &elections,    &groups,
                                               &pools,           &queues,    &task_cleanup, &old_delays,
-                                              &revoked_waiters, &schedules, &away_marks};
+                                              &revoked_waiters, &schedules, &away_marks,   &busy_sessions};
   // The decisions of these drain what is full, so they must not wait for room. All others meet their users' limits.
   const std::array<Primitive*, 8> draining{&timers, &locks,        &elections,  &pools,
                                            &queues, &task_cleanup, &old_delays, &revoked_waiters};

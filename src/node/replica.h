@@ -61,6 +61,8 @@ class Replica final : private RaftDriver::Listener {
   void on_watermark(Instant now, const DurableWatermark& own) { driver_.step(now, raft::WatermarkReported{own}); }
   void on_storage(Instant now, StorageResult result);
   void on_tls_checked(Instant now, bool is_usable) { restarts_.on_tls_checked(now, is_usable); }
+  // Says whether memory allows keeping a longer log, which saves snapshots.
+  void set_memory_ample(bool is_ample) { snapshotter_.set_memory_ample(is_ample); }
   // Must be called when next_deadline() is reached.
   void tick(Instant now);
   // Processes the input of this turn. Must be called at the end of every turn, with a time read after that input.

@@ -46,6 +46,6 @@ conclave_test(server_test
     log/log_test.cc memory/memory_test.cc monitoring/findings_test.cc monitoring/process_test.cc monitoring/status_exchange_test.cc
     data/storage_threads_test.cc monitoring/connection_limit_monitor_test.cc peers/address_frames_test.cc peers/round_trips_test.cc
     peers/unreachable_peers_test.cc plan_test.cc ports/client_urls_test.cc ports/descriptors_test.cc recovery/restore_test.cc
-    data/slow_write_monitor_test.cc recovery/recover_test.cc
+    data/slow_write_monitor_test.cc recovery/recover_test.cc monitoring/loop_load_test.cc
   DEPENDS conclave_server)
 conclave_test(storage_table_test SOURCES monitoring/storage_table_test.cc DEPENDS conclave_server conclave_raft_testing)

@@ -33,6 +33,7 @@
 #include "server/monitoring/cluster_view.h"
 #include "server/monitoring/connection_limit_monitor.h"
 #include "server/monitoring/directory_findings.h"
+#include "server/monitoring/loop_load.h"
 #include "server/monitoring/process.h"
 #include "server/monitoring/reported_status.h"
 #include "server/monitoring/status_exchange.h"
@@ -143,7 +144,7 @@ class ServerProcess final : public Server,
   void pass_access_check();
 
   void poll_monitors();
-  void poll_memory();
+  void poll_resources();
   void check_certificate_expiry();
   void feed_watchdog();
   [[nodiscard]] v1::ServerCondition condition() const;
@@ -164,6 +165,7 @@ class ServerProcess final : public Server,
   const int64_t started_at_ms_ = clock_.wall_milliseconds();
   ConnectionLimitMonitor connection_limits_;
   MemoryMonitor memory_{options_};
+  LoopLoad load_;
   CertificateMonitor certificates_;
   StateChangeLogger state_change_logger_{[this](NodeId id) {
     if (id == identity().node) return options_.name;
@@ -354,7 +356,7 @@ node::Replica& ServerProcess::start_replica(node::RecoveredReplica found, Durati
   if (is_access_check_deferred_ && had_empty_directory_ && !replica_->raft().membership().members().empty())
     pass_access_check();
   replica_->start(loop_.now());
-  poll_memory();
+  poll_resources();
   if (!options_.backups.directory.empty()) {
     backups_ =
         std::make_unique<BackupScheduler>(options_, service_->context(), [this] { return served_cluster().name; });
@@ -496,12 +498,14 @@ void ServerProcess::poll_monitors() {
   loop_.call_at(loop_.now() + kMonitorInterval, [this] { poll_monitors(); });
 }
 
-void ServerProcess::poll_memory() {
+void ServerProcess::poll_resources() {
   const keyspace::Keyspace& keyspace = replica_->keyspace();
   memory_.poll(loop_.now(), api::quota_bytes(keyspace), keyspace.store().used_bytes());
   service_->set_memory_pressure(memory_.pressure());
   service_->set_response_room(memory_.response_room());
-  loop_.call_at(loop_.now() + MemoryMonitor::kPollInterval, [this] { poll_memory(); });
+  replica_->set_memory_ample(memory_.is_ample());
+  load_.sample(loop_.now(), loop_.time_asleep());
+  loop_.call_at(loop_.now() + MemoryMonitor::kPollInterval, [this] { poll_resources(); });
 }
 
 void ServerProcess::check_certificate_expiry() {
@@ -750,7 +754,9 @@ ServedCluster ServerProcess::served_cluster() const {
           .self = identity().node,
           .raft = replica_ ? &replica_->raft() : nullptr,
           .replaced_leader = replaced_leader_,
-          .is_stalled = replica_ && replica_->is_stalled(loop_.now())};
+          .is_stalled = replica_ && replica_->is_stalled(loop_.now()),
+          .has_time_to_spare = replica_ && !replica_->is_shutting_down() && load_.has_time_to_spare() &&
+                               memory_.pressure() == api::MemoryPressure::kNone};
 }
 
 std::unique_ptr<net::CallHandler> ServerProcess::open(net::ServerCall& call) {

@@ -690,7 +690,7 @@ void Recorder::on_failures_erased(ByteView record_key) {
 // The token is the revision, which orders the event among the task's attempts.
 void Recorder::write_task_event(Record event) {
   event.kind = Kind::kTask;
-  event.token = keyspace_->revision().value();
+  if (event.token == 0) event.token = keyspace_->revision().value();
   write_event(stream_of(id_of(keyspace_->namespaces().of_key(event.name)).value(), true), event);
   on_task_record(event);
 }
@@ -716,7 +716,9 @@ void Recorder::on_task(const Version& event) {
     const Client& client = client_of(coordination::lease_of(header_.session));
     const std::string by = header_.kind == CommandKind::kInternal && !header_.session.is_set() ? author() : client.user;
     const Cause cause = dead_tasks_retried_now_.contains(name) ? Cause::kRetried : Cause::kPut;
-    return write_task_event({.cause = cause, .name = name, .description = client.description, .by = by});
+    // The entry may go on to assign the task, at a later revision.
+    return write_task_event(
+        {.cause = cause, .name = name, .token = event.mod, .description = client.description, .by = by});
   }
   const coordination::Ending how =
       coordination::ending_of_task(view, header_, event, {.queue = queue->name, .task = last_part_of(name)});

@@ -16,8 +16,8 @@ void AttachmentCheck::on_step(const QueueHistory::Step& step) {
   }
   for (const auto& [name, task] : step.deleted) {
     deleted_at_[name] = step.command.now;
-    if (step.request != nullptr && step.request->has_done())
-      completions_[name].push_back({.result = step.request->done().result(), .outdated_at = std::nullopt});
+    if (const std::string* const result = step.completion_of(name))
+      completions_[name].push_back({.result = *result, .outdated_at = std::nullopt});
   }
   for (const NodeCheck::RecordChange& change : step.command.records) {
     for (const char* const kind : {"headers/", "trace/", "timer/result/"}) {

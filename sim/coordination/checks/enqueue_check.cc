@@ -34,8 +34,7 @@ void EnqueueCheck::on_step(const Step& step) {
     const auto setting = static_cast<int64_t>(history_.settings(name.first).range("unique_for_ms", {}).most);
     unique.most = std::max<Duration>(unique.most, std::chrono::milliseconds(setting));
     unique.gone_at = step.command.now;
-    const bool is_done = step.command.header.kind == keyspace::CommandKind::kTxn ||
-                         (step.request != nullptr && step.request->has_done());
+    const bool is_done = step.command.header.kind == keyspace::CommandKind::kTxn || step.completion_of(name) != nullptr;
     if (!is_done) unique.least = {};
   }
   follow_records(step);

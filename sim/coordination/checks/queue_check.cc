@@ -19,6 +19,11 @@ void QueueCheck::on_step(const Step& step) {
   for (const auto& [name, task] : step.deleted) check_deletion(step, name, task);
   for (const auto& [name, owner] : step.released) check_release(step, name, owner);
   for (const auto& [name, owner] : step.assigned) check_assignment(step, name, owner);
+  if (step.request == nullptr || !step.request->has_done_many() || step.released.empty()) return;
+  const auto session = static_cast<int64_t>(step.command.header.session.value());
+  const auto [merged, is_first] = merged_completions_.try_emplace({session, step.command.header.sequence});
+  if (!is_first) history_.report(step.released.begin()->first, "was completed by a repeat of an operation");
+  for (const auto& [name, owner] : step.released) merged->second[{name, owner.token}] = step.deleted.contains(name);
 }
 
 void QueueCheck::check_assignment(const Step& step, const Name& name, const QueueHistory::Owner& owner) {
@@ -26,7 +31,12 @@ void QueueCheck::check_assignment(const Step& step, const Name& name, const Queu
   const auto complain = [&](const std::string& what) {
     history_.report(name, fmt::format("was handed to {:x}, {}", owner.lease.value(), what));
   };
-  if (step.author != QueueHistory::Author::kLeader) complain("but not by a leader");
+  if (!step.is_decision()) complain("but not by the leader of the entry's term");
+  if (step.author == QueueHistory::Author::kSession) {
+    ++assigned_with_enqueue_count_;
+    const auto put = step.put.find(name);
+    if (put == step.put.end() || put->second) complain("by an enqueue that has not created it");
+  }
   const auto task = history_.tasks().find(name);
   if (task == history_.tasks().end()) return complain("and there is no such task");
   if (task->second.is_stopping) complain("although it was cancelled");
@@ -52,7 +62,7 @@ void QueueCheck::check_deletion(const Step& step, const Name& name, const QueueH
   if (step.is_dead_lettered(name)) return;
   if (step.author == QueueHistory::Author::kEtcdClient) {
     if (step.command.header.kind == keyspace::CommandKind::kTxn) ++done_by_transaction_count_;
-  } else if (token != 0 && step.request->has_done()) {
+  } else if (step.completion_of(name) != nullptr) {
     ++done_count_;
   } else if (step.author == QueueHistory::Author::kLeader && task.is_stopping) {
     if (history_.owners().contains(name) || step.released.contains(name))
@@ -89,6 +99,24 @@ void QueueCheck::note_taken(int64_t session, const v1::TasksTaken& taken) {
     if (assigned != assignments_.end() && assigned->second == LeaseId(session)) continue;
     history_.report(name, fmt::format("was taken by session {:x} with token {}, which was not assigned to it", session,
                                       each.task().token()));
+  }
+}
+
+void QueueCheck::note_tasks_ended(int64_t session, const v1::SessionRequest& request, const v1::TasksEnded& ended) {
+  const auto merged = merged_completions_.find({session, request.sequence()});
+  for (int at = 0; at < request.done_many().tasks_size(); ++at) {
+    const v1::DoneTask& task = request.done_many().tasks(at);
+    const std::pair attempt(Name(request.done_many().queue(), task.task()), task.token());
+    const v1::DoneResult told = at < ended.results_size() ? ended.results(at) : v1::TASK_DONE;
+    const bool was_released = merged != merged_completions_.end() && merged->second.contains(attempt);
+    const bool was_deleted = was_released && merged->second.at(attempt);
+    const auto owner = history_.owners().find(attempt.first);
+    const bool is_still_owned = owner != history_.owners().end() && owner->second.token == task.token();
+    if (told == v1::TASK_NOT_OWNED) ++stale_part_count_;
+    if (!is_still_owned && was_released == (told != v1::TASK_NOT_OWNED) && (!was_deleted || told == v1::TASK_DONE))
+      continue;
+    history_.report(attempt.first, fmt::format("under token {} is reported as {} to session {:x} for sequence {}",
+                                               task.token(), v1::DoneResult_Name(told), session, request.sequence()));
   }
 }
 

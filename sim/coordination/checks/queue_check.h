@@ -3,6 +3,8 @@
 // - A task that is put again must be completed in its new version, and a late report from a previous owner is ignored.
 // - No consumer exceeds its capacity.
 // - Two workers never both believe they own a task, unless a session was revoked or killed.
+// - Each task of a DoneMany is told what the operation has done to it, also by a repeat, and none stays with its
+// worker.
 // - Take returns only tasks that were assigned to its session.
 // - A full quota refuses no completion that frees space.
 #pragma once
@@ -26,6 +28,7 @@ class QueueCheck {
 
   // ---- Worker actions ----
   void note_taken(int64_t session, const v1::TasksTaken& taken);
+  void note_tasks_ended(int64_t session, const v1::SessionRequest& request, const v1::TasksEnded& ended);
   // These record that a worker starts and stops working on a task. `owner` must stay alive in between.
   void note_work_started(const std::string& queue, const std::string& task, int64_t token, int64_t session,
                          const OwnershipBeliefs::ClientView& owner);
@@ -38,6 +41,9 @@ class QueueCheck {
   void note_purge_requested(const std::string& queue) { purged_queues_.insert(queue); }
 
   [[nodiscard]] uint64_t assigned_count() const { return assignments_.size(); }
+  [[nodiscard]] uint64_t assigned_with_enqueue_count() const { return assigned_with_enqueue_count_; }
+  [[nodiscard]] uint64_t merged_completion_count() const { return merged_completions_.size(); }
+  [[nodiscard]] uint64_t stale_part_count() const { return stale_part_count_; }
   [[nodiscard]] uint64_t done_count() const { return done_count_; }
   [[nodiscard]] uint64_t done_by_transaction_count() const { return done_by_transaction_count_; }
 
@@ -56,6 +62,10 @@ class QueueCheck {
   std::set<Name> cancelled_tasks_;
   std::set<std::string> purged_queues_;
   OwnershipBeliefs beliefs_;
+  // By session and sequence: the attempts that a DoneMany has ended, each with whether it has deleted the task.
+  std::map<std::pair<int64_t, uint64_t>, std::map<std::pair<Name, int64_t>, bool>> merged_completions_;
+  uint64_t assigned_with_enqueue_count_ = 0;
+  uint64_t stale_part_count_ = 0;
   uint64_t done_count_ = 0;
   uint64_t done_by_transaction_count_ = 0;
 };

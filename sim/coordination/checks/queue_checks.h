@@ -45,6 +45,8 @@ struct QueueChecks {
     if (response.has_items()) attachments.note_items(response.items());
     const v1::SessionRequest* const request = history.find_request(session, response.sequence());
     if (response.has_enqueued() && request != nullptr) enqueues.note_enqueued(session, *request, response.enqueued());
+    if (response.has_tasks_ended() && request != nullptr)
+      ownership.note_tasks_ended(session, *request, response.tasks_ended());
   }
   void check_delays_end(const ServiceTime& service) const {
     delays.check_delays_end(service);
@@ -55,6 +57,9 @@ struct QueueChecks {
     counts["tasks handed out"] = ownership.assigned_count();
     counts["tasks handed out under a limit"] = limits.limited_start_count();
     counts["tasks handed out after a delay"] = delays.ended_count();
+    counts["tasks handed out with their enqueue"] = ownership.assigned_with_enqueue_count();
+    counts["merged completions"] = ownership.merged_completion_count();
+    counts["stale tasks in merged completions"] = ownership.stale_part_count();
     counts["tasks done"] = ownership.done_count();
     counts["tasks ended by a transaction"] = ownership.done_by_transaction_count();
     counts["tasks moved to a dead queue"] = blame.dead_count();

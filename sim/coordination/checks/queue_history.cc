@@ -9,8 +9,30 @@
 
 namespace conclave::sim {
 
+namespace {
+
+// A DoneMany may name a task twice, but only one of its tokens can be the owner's.
+const v1::DoneTask* merged_completion_of(const QueueHistory::Step& step, const QueueHistory::Name& name) {
+  const auto owner = step.released.find(name);
+  if (step.request->done_many().queue() != name.first || owner == step.released.end()) return nullptr;
+  const auto& tasks = step.request->done_many().tasks();
+  const auto found = std::ranges::find_if(tasks, [&](const v1::DoneTask& task) {
+    return task.task() == name.second && task.token() == owner->second.token;
+  });
+  return found == tasks.end() ? nullptr : &*found;
+}
+
+}  // namespace
+
+const std::string* QueueHistory::Step::completion_of(const Name& name) const {
+  if (request == nullptr) return nullptr;
+  if (const v1::DoneTask* const merged = merged_completion_of(*this, name)) return &merged->result();
+  return Name(request->done().queue(), request->done().task()) == name ? &request->done().result() : nullptr;
+}
+
 int64_t QueueHistory::Step::reported_token(const Name& name) const {
   if (request == nullptr) return 0;
+  if (const v1::DoneTask* const merged = merged_completion_of(*this, name)) return merged->token();
   if (Name(request->done().queue(), request->done().task()) == name) return request->done().token();
   if (Name(request->failed().queue(), request->failed().task()) == name) return request->failed().token();
   if (Name(request->postpone().queue(), request->postpone().task()) == name) return request->postpone().token();
@@ -37,8 +59,9 @@ QueueHistory::QueueHistory(NodeCheck& check, std::function<void(const Step&)> on
 }
 
 void QueueHistory::note_request(int64_t session, const v1::SessionRequest& request) {
-  if (request.has_done() || request.has_failed() || request.has_postpone() || request.has_give_back() ||
-      request.has_enqueue() || request.has_enqueue_many()) {
+  requested_after_.try_emplace({session, request.sequence()}, step_.command.index);
+  if (request.has_done() || request.has_done_many() || request.has_failed() || request.has_postpone() ||
+      request.has_give_back() || request.has_enqueue() || request.has_enqueue_many()) {
     requests_[{session, request.sequence()}] = request;
   } else if (request.has_enqueue_with_headers()) {
     // The checkers need not tell the two apart.
@@ -57,11 +80,13 @@ const v1::SessionRequest* QueueHistory::find_request(int64_t session, uint64_t s
 void QueueHistory::on_command(const NodeCheck::AppliedCommand& command) {
   step_ = {.command = command};
   const keyspace::CommandHeader& header = command.header;
-  if (header.term.value() != 0) {
-    step_.author = Author::kLeader;
-  } else if (header.session.is_set()) {
+  if (header.session.is_set()) {
+    const auto session = static_cast<int64_t>(header.session.value());
     step_.author = Author::kSession;
-    step_.request = find_request(static_cast<int64_t>(header.session.value()), header.sequence);
+    step_.request = find_request(session, header.sequence);
+    step_.requested_after = requested_after_[{session, header.sequence}];
+  } else if (step_.is_decision()) {
+    step_.author = Author::kLeader;
   } else if (header.kind == keyspace::CommandKind::kInternal) {
     step_.author = Author::kOperator;
   }

@@ -47,6 +47,11 @@ class QueueHistory final : public NodeCheck::Observer {
     std::set<Name> stopped;                // cancelled under their owner, which also counts as a put
     std::map<LeaseId, bool> ended_leases;  // true if the lease expired or was killed
 
+    LogIndex requested_after;  // the last command that was committed when the request was first sent
+
+    [[nodiscard]] bool is_decision() const { return command.header.term != Term(); }
+    // Returns the result with which the request completes the task, or null if it does not.
+    [[nodiscard]] const std::string* completion_of(const Name& name) const;
     // Returns the token under which the request reports on the task or gives it back, or zero.
     [[nodiscard]] int64_t reported_token(const Name& name) const;
     [[nodiscard]] bool is_dead_lettered(const Name& name) const;
@@ -92,6 +97,7 @@ class QueueHistory final : public NodeCheck::Observer {
   const std::function<void(const Step&)> on_step_;
   Step step_;
   std::map<std::pair<int64_t, uint64_t>, v1::SessionRequest> requests_;  // keyed by session and sequence
+  std::map<std::pair<int64_t, uint64_t>, LogIndex> requested_after_;
   std::map<Name, Task> tasks_;
   std::map<Name, Owner> owners_;
   std::map<LeaseId, coordination::ConsumerRecord> consumers_;

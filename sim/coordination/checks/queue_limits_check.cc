@@ -34,10 +34,16 @@ void QueueLimitsCheck::on_step(const QueueHistory::Step& step) {
     }
     check_running_limits(name);
     check_rate(name, step.command.now);
-    if (const auto task = history_.tasks().find(name); task != history_.tasks().end())
-      check_order(name, task->second, owner.lease);
+    const auto task = history_.tasks().find(name);
+    if (task == history_.tasks().end()) continue;
+    // The leader decided on a state that included the task and its own previous assignment. In an enqueue, it knew all
+    // that the producer could have known.
+    const LogIndex known_to_leader = step.author == QueueHistory::Author::kSession
+                                         ? step.requested_after
+                                         : std::max(task->second.put_at, last_assignment_at_);
+    check_order(name, task->second, owner.lease, known_to_leader);
   }
-  if (!step.assigned.empty()) last_assignment_at_ = step.command.index;
+  if (!step.assigned.empty() && step.author == QueueHistory::Author::kLeader) last_assignment_at_ = step.command.index;
   update_lines(step);
 }
 
@@ -78,12 +84,11 @@ void QueueLimitsCheck::check_rate(const Name& name, Instant now) {
   starts.push_back(now);
 }
 
-void QueueLimitsCheck::check_order(const Name& name, const QueueHistory::Task& task, LeaseId lease) const {
+void QueueLimitsCheck::check_order(const Name& name, const QueueHistory::Task& task, LeaseId lease,
+                                   LogIndex known_to_leader) const {
   const double per_key = history_.settings(name.first).get("running_per_key_max");
   // A task that was lost repeatedly goes to the next worker with little else to do, whether that is earlier or later.
   const auto may_be_suspect = [this](const Name& one) { return blame_.attempts_of(one).shared_loss_count > 1; };
-  // The leader decided on a state that included the task and its own previous assignment.
-  const LogIndex known_to_leader = std::max(task.put_at, last_assignment_at_);
   for (const auto& [other, since] : per_key == 1 ? in_line_since_ : ready_since_) {
     if (per_key == 0 ? other.first != name.first : !have_same_key(other, name)) continue;
     const auto elder = history_.tasks().find(other);

@@ -32,7 +32,7 @@ class QueueLimitsCheck {
   using Name = QueueHistory::Name;
   void check_running_limits(const Name& name) const;
   void check_rate(const Name& name, Instant now);
-  void check_order(const Name& name, const QueueHistory::Task& task, LeaseId lease) const;
+  void check_order(const Name& name, const QueueHistory::Task& task, LeaseId lease, LogIndex known_to_leader) const;
   [[nodiscard]] bool may_pass_over(LeaseId lease, const Name& name) const;
   void update_lines(const QueueHistory::Step& step);
   [[nodiscard]] bool is_held_back(const Name& name, const QueueHistory::Task& task) const;

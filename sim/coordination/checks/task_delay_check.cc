@@ -31,6 +31,14 @@ Duration requested_delay(const v1::SessionRequest& request, const std::string& t
 
 void TaskDelayCheck::on_step(const QueueHistory::Step& step) {
   const Instant now = step.command.now;
+  for (const auto& [name, task] : step.deleted) requested_.erase(name);
+  for (const auto& [name, before] : step.put) {
+    requested_.erase(name);
+    const Duration delay = step.request == nullptr ? Duration() : requested_delay(*step.request, name.second);
+    if (delay > Duration()) begin(name, {.began = now, .least = delay, .most = delay});
+    // Any delay that the servers record now was not asked for.
+    if (delay == Duration()) pending_[name] = {.began = now};
+  }
   for (const auto& [name, owner] : step.assigned) {
     const auto delay = requested_.extract(name);
     if (!delay || delay.mapped().least == Duration()) continue;
@@ -40,14 +48,6 @@ void TaskDelayCheck::on_step(const QueueHistory::Step& step) {
     if (early > Duration() && !unbounded_clock_drift_) {
       history_.report(name, fmt::format("was handed out {} us before it was due", early.count() / 1000));
     }
-  }
-  for (const auto& [name, task] : step.deleted) requested_.erase(name);
-  for (const auto& [name, before] : step.put) {
-    requested_.erase(name);
-    const Duration delay = step.request == nullptr ? Duration() : requested_delay(*step.request, name.second);
-    if (delay > Duration()) begin(name, {.began = now, .least = delay, .most = delay});
-    // Any delay that the servers record now was not asked for.
-    if (delay == Duration()) pending_[name] = {.began = now};
   }
   for (const auto& [name, owner] : step.released) {
     const auto task = history_.tasks().find(name);

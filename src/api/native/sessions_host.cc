@@ -125,6 +125,7 @@ void SessionsHost::detect_outage(Instant now) {
 void SessionsHost::turn_end(Instant now) {
   update_leader_term();
   node::Replica& replica = context_.mutable_replica();
+  has_backlog_ = has_entries_to_apply();
   replica.wall_clocks().set_reading(context_.now(), wall_milliseconds(), coordinator_.has_schedules());
   coordinator_.set_lagging(now, replica.is_lagging(now) || replica.is_removed());
   if (leader_term_ != Term() && (returning_voters_.poll(now, replica.raft()) || replica.is_shutting_down()))
@@ -334,6 +335,10 @@ bool SessionsHost::may_put_tasks(std::string_view user, ByteView queue) const {
 
 const keyspace::View& SessionsHost::view() const {
   return view_.emplace(context_.keyspace());
+}
+
+bool SessionsHost::has_entries_to_apply() const {
+  return context_.replica().applied() < context_.replica().raft().commit();
 }
 
 std::string SessionsHost::hash_of(ByteView secret) const {

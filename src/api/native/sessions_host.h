@@ -73,6 +73,8 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
                        ByteView body) override;
   void read(coordination::BackendRequestId request_id) override;
   void keep_alive(coordination::BackendRequestId request_id, std::vector<LeaseId> leases) override;
+  [[nodiscard]] bool has_entries_to_apply() const override;
+  [[nodiscard]] bool has_backlog() const override { return has_backlog_; }
   [[nodiscard]] bool is_stopping() const override { return context_.replica().is_shutting_down(); }
   [[nodiscard]] bool is_quota_full(ByteView queue) const override;
   [[nodiscard]] bool has_room_below(ByteView name, size_t bytes) const override;
@@ -135,6 +137,7 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   uint32_t call_depth_ = 0;  // the nesting depth of calls into coordinator_
   Term applied_term_;
   Instant last_turn_at_{};
+  bool has_backlog_ = false;
   Term leader_term_;
   node::ReturningVoters returning_voters_;
 };

@@ -299,7 +299,8 @@ void add_options(const Command& verb, StartOptions& options) {
   text("--ops-listen", options.ops_listen,
        "an extra plain HTTP port for health checks and metrics, for probes without a certificate", "HOST:PORT");
   add_segment_flag(verb, server.segment_bytes);
-  mib("--snapshot-log-mib", options.snapshot_log_mib, 1, 1 << 20, "take a snapshot after this many MiB of log");
+  mib("--snapshot-log-mib", options.snapshot_log_mib, 1, 1 << 20,
+      "take a snapshot after this many MiB of log, or up to four times as many if there is ample room");
   duration("--history-age", server.history.age_max,
            "how long replaced and deleted values are kept; 0s keeps them forever");
   mib("--history-mib", options.history_mib, 0, 1 << 20,

@@ -1,5 +1,6 @@
 // Implements putting tasks. Each call has a session of its own, whose sequence number makes it safe to retry.
 #include <algorithm>
+#include <atomic>
 #include <utility>
 
 #include <fmt/format.h>
@@ -24,13 +25,16 @@ uint64_t wire_time(std::chrono::milliseconds time) {
   return static_cast<uint64_t>(clamp_timeout(time).count());
 }
 
-// The tasks of one call start in the order of their names.
+// The count makes a process's new tasks neighbours among the servers' keys, which saves cache misses there. The random
+// part keeps a forked process or a copied machine from repeating a name. The tasks of one call start in the order of
+// their names.
 void name_unnamed(std::vector<NewTask>& tasks) {
   env::PosixRandom random;
-  const uint64_t batch = random.next();
+  static std::atomic<uint32_t> calls = static_cast<uint32_t>(random.next());
+  const std::string stem = fmt::format("{:08x}{:016x}", ++calls, random.next());
   for (size_t i = 0; i < tasks.size(); ++i) {
     if (!tasks[i].name.empty()) continue;
-    tasks[i].name = fmt::format("{}{:016x}", tasks[i].prefix, batch);
+    tasks[i].name = tasks[i].prefix + stem;
     if (tasks.size() > 1) tasks[i].name += fmt::format("{:02x}", i);
   }
 }

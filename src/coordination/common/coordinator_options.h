@@ -24,6 +24,8 @@ struct CoordinatorOptions {
   size_t pool_keys_per_turn = 256;
   // A lagging server redirects sessions at this rate, because each one costs the receiving server an attachment.
   size_t redirects_per_second = 2000;
+  // A session that sends more is told that it would be faster at the leader.
+  double busy_operations_per_second = 250;
   // Names the zone whose rules the leader uses for a schedule's zone. The simulator gives its servers different ones.
   std::string_view (*rules_of_zone)(std::string_view zone) = [](std::string_view zone) { return zone; };
 };

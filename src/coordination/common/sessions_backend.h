@@ -37,6 +37,10 @@ class SessionsBackend {
   // only partly applied.
   [[nodiscard]] virtual const keyspace::View& view() const = 0;
   [[nodiscard]] virtual bool is_readable() const = 0;
+  // Returns whether further committed entries follow the one that was last applied.
+  [[nodiscard]] virtual bool has_entries_to_apply() const { return false; }
+  // Returns whether such entries were left at the end of the last turn, so that other servers may have applied them.
+  [[nodiscard]] virtual bool has_backlog() const { return false; }
   [[nodiscard]] virtual bool is_stopping() const { return false; }
   // Proposes a command that gives back or drains, and so meets no limit of a namespace.
   virtual void write(BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) = 0;

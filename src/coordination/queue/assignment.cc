@@ -26,6 +26,12 @@ constexpr Duration kHeldRunsReviewInterval = std::chrono::milliseconds(500);
 // queue.
 constexpr Duration kResultRoomReviewInterval = std::chrono::milliseconds(100);
 
+// A client may have written the task again in the meantime, with a delay.
+void guard_waiting_task(ByteView owner_key, Revision put_at, CommandBuilder& command) {
+  command.if_create_revision(owner_key, Revision())
+      .if_mod_revision(owner_key.substr(kOwnershipKeyPrefix.size()), put_at);
+}
+
 }  // namespace
 
 // A command under construction.
@@ -43,6 +49,8 @@ struct Queues::Command {
 void Queues::set_leader_term(Term term) {
   if (leader_term_ == term) return;
   leader_term_ = term;
+  enqueues_.on_term_changed();
+  is_last_command_unknown_ = false;
   may_have_no_queue_ = true;
   for (const auto& [name, queue] : queues_) {
     queues_to_plan_.insert(name);
@@ -63,6 +71,7 @@ std::optional<Queues::Decision> Queues::next_proposal(Instant now, const keyspac
   std::optional<std::string> command = drop_abandoned_takes(now);
   if (!command) command = build_assignments(now, view);
   if (!command) return std::nullopt;
+  enqueues_.on_command_proposed();
   return Decision{.number = pacer_.begin(), .command = std::move(*command)};
 }
 
@@ -99,7 +108,7 @@ std::optional<std::string> Queues::build_assignments(Instant now, const keyspace
   queues_to_plan_.merge(passed_over_queues_);
   passed_over_queues_.clear();
   assign_in_turns(command);
-  if (!record_streaks(command) && in_flight_changes_.empty()) return std::nullopt;
+  if (!record_streaks(command) && in_flight_changes_.empty() && !enqueues_.has_unknown()) return std::nullopt;
   command.runs.add_to(command.builder);
   return command.builder.build();
 }
@@ -338,6 +347,19 @@ void Queues::release_runs(ByteView prefix) {
   if (held_runs_.empty()) release_runs_at_ = kNever;
 }
 
+void Queues::add_ownership(const std::string& key, Revision put_at, const std::string& queue, LeaseId lease,
+                           std::set<LeaseId>& guarded_consumers, CommandBuilder& command) {
+  guard_waiting_task(key, put_at, command);
+  const Consumers::Consumer& consumer = consumers_.at(lease);
+  if (guarded_consumers.insert(lease).second) {
+    const std::string record = consumer_record_key(lease);
+    command.if_record_written_at(record, consumer.record_written_at);
+    if (consumer.record.once) command.erase_record(record);
+  }
+  command.put(key, consumer.record.worker, lease);
+  if (consumer.record.takes_turns) consumers_.set_last_served_queue(lease, queue);
+}
+
 void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
   auto& [name, queue] = *choice.queue;
   const Task task = *choice.task;
@@ -355,8 +377,7 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
     return;
   }
   const std::optional<keyspace::KeyValue> found = out.view.get(task_key);
-  // Require that the task is unchanged, because a client may have written it again with a delay in the meantime.
-  out.builder.if_create_revision(key, Revision()).if_mod_revision(task_key, found ? found->mod : task.created);
+  const Revision put_at = found ? found->mod : task.created;
   if (const auto loss = queue.losses.find(task.name); found && loss != queue.losses.end()) {
     // An operator's retry resets the attempts, which this command must not undo.
     const std::string record_key = task_record_key(name, task.name);
@@ -369,6 +390,7 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
                         keep_ms_of_end(out.view, name, queue.settings, *found, record.error.size()), out.runs,
                         out.builder)) {
       REACHED(queue_task_buried);
+      guard_waiting_task(key, put_at, out.builder);
       out.dead_letters.insert(item_key(dead_letter_queue_name(name), task.name));
       in_flight_changes_.push_back({.queue = name, .task = task.name, .to = {}});
       queue.waiting.remove(task.created, task.name);
@@ -377,14 +399,7 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
     }
     add_task_record(name, *found, record, out.builder);
   }
-  const Consumers::Consumer& consumer = consumers_.at(lease);
-  if (out.guarded_consumers.insert(lease).second) {
-    const std::string record = consumer_record_key(lease);
-    out.builder.if_record_written_at(record, consumer.record_written_at);
-    if (consumer.record.once) out.builder.erase_record(record);
-  }
-  out.builder.put(key, consumer.record.worker, lease);
-  if (consumer.record.takes_turns) consumers_.set_last_served_queue(lease, name);
+  add_ownership(key, put_at, name, lease, out.guarded_consumers, out.builder);
   if (choice.is_probe) {
     REACHED(queue_worker_probed);
     queue.failures.on_probe(out.now, lease);
@@ -408,6 +423,8 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
 void Queues::on_proposal_finished(Instant now, uint64_t number, ProposalOutcome outcome) {
   if (!pacer_.finish(now, number, outcome)) return;
   if (outcome == ProposalOutcome::kGuardFailed) REACHED(queue_steps_not_so);
+  is_last_command_unknown_ = outcome == ProposalOutcome::kRetryLater;
+  if (!is_last_command_unknown_) enqueues_.on_command_applied();
   for (InFlightChange& each : std::exchange(in_flight_changes_, {})) {
     if (each.to.is_set()) consumers_.remove_task(each.to, each.runs_among_max);
     if (each.is_counted) {

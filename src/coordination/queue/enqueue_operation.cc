@@ -7,9 +7,12 @@
 #include "base/mark.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
+#include "coordination/common/timer_record.h"
 #include "coordination/names/name_owners.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
+#include "coordination/schedule/schedule_records.h"
+#include "coordination/work/part_results.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_refusals.h"
 #include "coordination/work/task_attachments.h"
@@ -21,6 +24,8 @@ constexpr size_t kTasksPerEnqueueMax = 128;
 constexpr size_t kEnqueuePayloadBytesMax = size_t{1} << 20;
 constexpr int kEnqueueGuardsMax = 128;
 constexpr size_t kGuardKeyBytesMax = 2048;
+// A larger command may wait in line behind other bulk writes, and would keep a worker's place empty meanwhile.
+constexpr size_t kAssignedPayloadBytesMax = size_t{16} << 10;
 
 struct TaskToEnqueue {
   ByteView name;
@@ -117,6 +122,26 @@ void add_new_task(const keyspace::View& view, const TaskName& name, const TaskTo
   }
 }
 
+// Returns the tasks in the order in which they start, or none unless the request adds each as a new task that is ready.
+std::vector<ByteView> ready_new_tasks(const keyspace::View& view, const v1::SessionRequest& request) {
+  const std::string& queue = queue_to_enqueue_in(request);
+  std::vector<ByteView> names;
+  size_t bytes = 0;
+  for (const TaskToEnqueue& task : tasks_to_enqueue(request)) {
+    const TaskName name{.queue = queue, .task = task.name};
+    bytes += task.payload.size();
+    const bool may_be_skipped = record_of_task(view, kUniqueMarkPrefix, name) != nullptr ||
+                                record_of_task(view, kDoneTimerPrefix, name) != nullptr;
+    if (task.delay_ms > 0 || bytes > kAssignedPayloadBytesMax || may_be_skipped || !run_prefix_in(task.name).empty() ||
+        find_item(view, queue, task.name)) {
+      return {};
+    }
+    names.push_back(task.name);
+  }
+  std::ranges::sort(names);
+  return names;
+}
+
 }  // namespace
 
 std::string_view EnqueueOperation::validate(const v1::SessionRequest& request) const {
@@ -174,32 +199,37 @@ Plan EnqueueOperation::plan(const OperationContext& context) {
   }
   const uint64_t unique_for_ms =
       options.unique_for_ms() > 0 ? options.unique_for_ms() : queues_.settings_of(view, queue).unique_for_ms();
-  EnqueueResults results{.sequence = context.sequence};
+  PartResults results{.sequence = context.sequence};
   for (const TaskToEnqueue& task : tasks) {
     const TaskName name{.queue = queue, .task = task.name};
     const bool is_conditional = options.if_absent() || unique_for_ms > 0;
-    results.results.push_back(is_conditional ? check_for_duplicate(view, name, command) : v1::ENQUEUED);
-    if (results.results.back() == v1::ENQUEUED) add_new_task(view, name, task, unique_for_ms, command);
+    const v1::EnqueueResult result = is_conditional ? check_for_duplicate(view, name, command) : v1::ENQUEUED;
+    results.results.push_back(static_cast<uint8_t>(result));
+    if (result == v1::ENQUEUED) add_new_task(view, name, task, unique_for_ms, command);
   }
-  // A retry must get the same answer, which the tasks cannot tell once they are done.
-  if (std::ranges::any_of(results.results, [](v1::EnqueueResult result) { return result != v1::ENQUEUED; })) {
-    REACHED(queue_duplicate_skipped);
-    const LeaseId lease = lease_of(context.session);
-    command.put_record(enqueue_results_key(lease, context.sequence), encode(results), lease);
-  }
+  if (add_part_results(context.session, results, command)) REACHED(queue_duplicate_skipped);
   return command;
+}
+
+LeadersPart EnqueueOperation::add_leaders_part(Instant now, const OperationContext& context, CommandBuilder& command) {
+  if (queues_.term() == Term()) return {};
+  const std::string& queue = context.names.front();
+  const bool may_try = context.conflicts == 0 && queues_.may_assign_with_enqueue(backend_.view(), queue);
+  const std::vector<ByteView> tasks =
+      may_try ? ready_new_tasks(backend_.view(), context.request) : std::vector<ByteView>();
+  const Queues::Enqueue enqueue = queues_.begin_enqueue(now, backend_.view(), queue, tasks, command);
+  return {.term = enqueue.is_assigned ? queues_.term() : Term(),
+          .on_finished = [this, number = enqueue.number](const RequestResult& result) {
+            queues_.finish_enqueue(number, result.kind == RequestResult::Kind::kUnknown);
+          }};
 }
 
 Outcome EnqueueOperation::on_applied(const OperationContext& context, bool /*repeated*/) {
   const keyspace::View& view = backend_.view();
   v1::SessionResponse out;
   out.mutable_enqueued()->set_revision(view.revision().value());
-  const keyspace::Record* const record =
-      view.system_record(enqueue_results_key(lease_of(context.session), context.sequence));
-  EnqueueResults stored;
-  if (record != nullptr && decode(record->value, stored) && stored.sequence == context.sequence) {
-    for (const v1::EnqueueResult result : stored.results) out.mutable_enqueued()->add_results(result);
-  }
+  for (const uint8_t result : find_part_results(view, context.session, context.sequence))
+    out.mutable_enqueued()->add_results(static_cast<v1::EnqueueResult>(result));
   return out;
 }
 

@@ -8,6 +8,7 @@
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/names/name_owners.h"
+#include "coordination/queue/completions.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/schedule/runs.h"
@@ -178,10 +179,7 @@ std::vector<std::string> EndTaskOperation::names_of(const v1::SessionRequest& re
 Plan EndTaskOperation::plan(const OperationContext& context) {
   const auto& [queue, name, token] = task_reference_of(context.request);
   const keyspace::View& view = backend_.view();
-  // The ownership key of a pool's item looks the same, and Done would delete the item.
-  if (owner_of_plain_keys(view, queue) == PlainKeysOwner::kPool) {
-    if (const auto refusal = refusal_of_tasks(view, queue)) return refuse_if_current(context, *refusal);
-  }
+  if (const auto refusal = refusal_of_report(view, queue)) return refuse_if_current(context, *refusal);
   const std::string owner = ownership_key(queue, name);
   const ByteView key = ByteView(owner).substr(kOwnershipKeyPrefix.size());
   const std::optional<keyspace::KeyValue> task = view.get(key);
@@ -189,8 +187,7 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
   command.if_create_revision(owner, Revision(token)).if_attached_to_lease(owner, lease_of(context.session));
   // The rest of the command is correct only if the task has not changed since we read it.
   command.if_mod_revision(key, task ? task->mod : Revision());
-  // A task that was overwritten after it was assigned must run again with its new value.
-  if (!task || task->lease.is_set() || task->mod.value() >= token) {
+  if (!is_as_assigned(task, token)) {
     REACHED(queue_task_put_again);
     return std::move(erase_as(Ending::kReplaced, owner, command));
   }
@@ -204,7 +201,9 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
   }
   Ending ending = Ending::kDone;
   if (context.request.has_done()) {
-    ending = add_completion(context.request.done(), *task, command);
+    Completions completions(view, queues_, queue, command);
+    ending = completions.add(*task, context.request.done().result(), context.request.done().result_too_large());
+    completions.finish();
   } else {
     const std::string record = task_record_key(queue, name);
     command.if_record_written_at(record, written_at(view, record));
@@ -212,25 +211,6 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
                                             : add_failure(context.request.failed(), *task, is_owner, command);
   }
   return std::move(erase_as(ending, owner, command));
-}
-
-// The leader has set room aside for the result, when it let the task start (result_room.h).
-Ending EndTaskOperation::add_completion(const v1::Done& done, const keyspace::KeyValue& task,
-                                        CommandBuilder& command) const {
-  const keyspace::View& view = backend_.view();
-  const TaskName name{.queue = done.queue(), .task = done.task()};
-  const v1::QueueSettings settings = queues_.settings_of(view, name.queue);
-  TaskEnd end{.record = {.value = done.result()}, .unique_for_ms = settings.unique_for_ms()};
-  if (done.result_too_large() || done.result().size() > kResultBytesMax) end.record = {.state = v1::RESULT_TOO_LARGE};
-  end.keep_ms = queues_.keep_ms_of_end(view, name.queue, settings, task, end.record.value.size());
-  if (end.keep_ms < settings.keep_result_ms()) {
-    REACHED(queue_result_dropped);
-    end.ending = Ending::kDoneWithoutResult;
-  }
-  RunChanges runs(view);
-  add_task_end(view, name, task.key, end, runs, command);
-  runs.add_to(command);
-  return end.ending;
 }
 
 // The record lets the task hold back the younger ones of its key, as a retry does.

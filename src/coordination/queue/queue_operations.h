@@ -53,9 +53,7 @@ class EndTaskOperation final : public Operation {
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
 
  private:
-  // These three add what follows from the report, and return how the attempt has ended.
-  [[nodiscard]] Ending add_completion(const v1::Done& done, const keyspace::KeyValue& task,
-                                      CommandBuilder& command) const;
+  // These two add what follows from the report, and return how the attempt has ended.
   [[nodiscard]] Ending add_postponement(const v1::Postpone& postpone, const keyspace::KeyValue& task,
                                         CommandBuilder& command) const;
   [[nodiscard]] Ending add_failure(const v1::Failed& failed, const keyspace::KeyValue& task, bool is_owner,

@@ -5,10 +5,12 @@
 
 #include <fmt/format.h>
 
+#include "base/feature_levels.h"
 #include "base/key_layout.h"
 #include "base/key_strings.h"
 #include "base/metric_label.h"
 #include "coordination/common/recipe.h"
+#include "coordination/queue/done_many_operation.h"
 #include "coordination/queue/enqueue_operation.h"
 #include "coordination/queue/queue_operations.h"
 #include "coordination/work/pool_records.h"
@@ -29,6 +31,8 @@ QueuePrimitive::QueuePrimitive(const SessionParts& parts, SessionItems& items)
   parts.operations.add(v1::SessionRequest::kConsume, std::make_unique<ConsumeOperation>(parts.backend, items));
   parts.operations.add(v1::SessionRequest::kTake, std::make_unique<TakeOperation>(parts.backend, items));
   parts.operations.add(v1::SessionRequest::kDone, std::make_unique<EndTaskOperation>(parts.backend, items, queues_));
+  parts.operations.add(v1::SessionRequest::kDoneMany,
+                       std::make_unique<DoneManyOperation>(parts.backend, items, queues_));
   parts.operations.add(v1::SessionRequest::kFailed, std::make_unique<EndTaskOperation>(parts.backend, items, queues_));
   parts.operations.add(v1::SessionRequest::kPostpone,
                        std::make_unique<EndTaskOperation>(parts.backend, items, queues_));
@@ -84,6 +88,12 @@ bool QueuePrimitive::has_work() const {
 void QueuePrimitive::work(Instant now) {
   if (review_.is_running()) review_.work(now, backend_.view(), options_.pool_keys_per_turn);
   if (queues_.has_work()) queues_.work(now, backend_.view(), options_.pool_keys_per_turn);
+}
+
+// A retry must find the operation on whichever server it reaches.
+void QueuePrimitive::describe(StreamId /*stream*/, SessionId /*session*/, const v1::AttachSession& /*request*/,
+                              v1::SessionAttached& out) {
+  out.set_may_merge_done(feature_level_of(backend_.view()) >= kMergedEntriesFeatureLevel);
 }
 
 // Only the leader reports queue metrics, so that summing over all servers gives the right value.

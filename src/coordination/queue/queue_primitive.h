@@ -24,6 +24,8 @@ class QueuePrimitive final : public Primitive {
   void tick(Instant now) override { queues_.tick(now); }
   [[nodiscard]] bool has_work() const override;
   void work(Instant now) override;
+  void describe(StreamId stream, SessionId session, const v1::AttachSession& request,
+                v1::SessionAttached& out) override;
   void add_metrics(const keyspace::Store& store, Instant now, std::string& out) const override;
   void check_state(StateCheck& check) const { queues_.check_state(check); }
 

@@ -66,6 +66,7 @@ void Queues::check_state(StateCheck& check) const {
     check.expect(!change.is_counted || queues_.contains(change.queue), "a start in {} is left over", change.queue);
     if (change.to.is_set()) tasks_by_session[change.to].insert(change.runs_among_max);
   }
+  enqueues_.for_each_place([&](LeaseId consumer) { tasks_by_session[consumer].insert(0); });
   consumers_.check_state(check, may_work_, tasks_by_session);
 }
 

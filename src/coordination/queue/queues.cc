@@ -37,6 +37,7 @@ void Queues::begin_rebuild() {
   queues_.clear();
   last_queue_ = queues_.end();
   consumers_.clear();
+  if (!enqueues_.by_queue().empty()) enqueues_.restore_places(backend_.view());
   pending_changes_.clear();
   tasks_to_clean_up_.clear();
   queues_with_results_due_.clear();
@@ -44,6 +45,7 @@ void Queues::begin_rebuild() {
   passed_over_queues_.clear();
   rate_deadlines_.clear();
   streaks_to_record_.clear();
+  if (!in_flight_changes_.empty()) is_last_command_unknown_ = true;
   in_flight_changes_.clear();
   pacer_.forget();
   knows_all_owners_ = false;
@@ -426,6 +428,9 @@ ResultRoom Queues::result_room(const keyspace::View& view) const {
     const auto& [name, queue] = *entry;
     const size_t running = queue.running.size() + queue.starts_in_flight;
     if (running > 0 && queue.settings.keep_result_ms() > 0) room.reserve(name, running);
+  }
+  for (const auto& [name, in_flight] : enqueues_.by_queue()) {
+    if (in_flight.assigned_tasks > 0 && keeps_results(name)) room.reserve(name, in_flight.assigned_tasks);
   }
   return room;
 }

@@ -1,6 +1,7 @@
 // Indexes the tasks of all queues (queues.cc), and decides which consumer gets which (assignment.cc). Every server
 // maintains the index, so that it can report status and take over at once. Only the leader proposes commands, one at a
-// time, which is why a queue's limits are exact.
+// time, which is why a queue's limits are exact. In a queue without limits, it may also assign tasks in the entry that
+// enqueues them (assignment_with_enqueue.cc).
 //
 // As in pools.h, events only name the tasks that have changed. Their state is read once the entry has ended, or later
 // if there are many.
@@ -33,6 +34,7 @@
 #include "coordination/queue/backlog.h"
 #include "coordination/queue/blame.h"
 #include "coordination/queue/consumers.h"
+#include "coordination/queue/enqueues_in_flight.h"
 #include "coordination/queue/result_room.h"
 #include "coordination/queue/start_window.h"
 #include "coordination/work/may_work.h"
@@ -93,8 +95,20 @@ class Queues {
   void tick(Instant now) { pacer_.tick(now); }
   [[nodiscard]] bool has_decisions() const {
     return may_propose() && (!queues_to_plan_.empty() || !tasks_to_clean_up_.empty() || !streaks_to_record_.empty() ||
-                             may_have_no_queue_);
+                             may_have_no_queue_ || enqueues_.has_unknown());
   }
+
+  // ---- The leader's own enqueues ----
+  [[nodiscard]] bool may_assign_with_enqueue(const keyspace::View& view, const std::string& name) const;
+  struct Enqueue {
+    uint64_t number = 0;
+    bool is_assigned = false;
+  };
+  // Call this for each enqueue that the leader proposes. If may_assign_with_enqueue() holds, pass the tasks, which must
+  // be new and ready. It adds their assignments to the command if there is room for all of them.
+  [[nodiscard]] Enqueue begin_enqueue(Instant now, const keyspace::View& view, const std::string& name,
+                                      const std::vector<ByteView>& tasks, CommandBuilder& command);
+  void finish_enqueue(uint64_t number, bool is_unknown) { enqueues_.finish(number, is_unknown); }
 
   // ---- Status and metrics ----
   struct Summary {
@@ -260,10 +274,21 @@ class Queues {
   // Assigns one task, or holds its line. Returns false if the queue has none that an available consumer can start.
   [[nodiscard]] bool assign_next(const std::string& name, Command& out);
   void assign(const Choice& choice, LeaseId lease, Command& out);
+  // Puts the ownership key, with the guards of its task and its consumer. `put_at` is zero if the command puts the
+  // task.
+  void add_ownership(const std::string& key, Revision put_at, const std::string& queue, LeaseId lease,
+                     std::set<LeaseId>& guarded_consumers, CommandBuilder& command);
   // Returns false, and holds the task's line, if it is a run that its schedule does not allow to start.
   [[nodiscard]] bool admit_run(const Choice& choice, Command& out);
   // Lets the held runs whose names have this prefix be considered again.
   void release_runs(ByteView prefix);
+
+  // ---- assignment_with_enqueue.cc ----
+  [[nodiscard]] bool may_have_other_task_for(LeaseId lease) const;
+  // Counts that many tasks at the least loaded consumers, and returns the consumer of each. It takes all or none.
+  [[nodiscard]] std::vector<LeaseId> take_places(Instant now, const keyspace::View& view,
+                                                 const QueueMap::value_type& entry, size_t count);
+  void guard_earlier_starts(const std::string& name, CommandBuilder& command) const;
 
   // ---- queue_state_check.cc ----
   [[nodiscard]] bool is_in_flight(ByteView queue, ByteView task) const;
@@ -296,6 +321,10 @@ class Queues {
   // A command's events must fit into the watchers' queues (keyspace/common/limits.h).
   DecisionPacer pacer_{keyspace::kQueuedRevisionEventsMax};
   std::vector<InFlightChange> in_flight_changes_;
+  // Its places are free again, but it may still be applied. An enqueue has no guard against that, as the next command
+  // has.
+  bool is_last_command_unknown_ = false;
+  EnqueuesInFlight enqueues_{consumers_};
   std::set<std::pair<Instant, std::string>> rate_deadlines_;  // also for the end of a rest
   std::set<std::string, std::less<>> streaks_to_record_;  // queues whose records of failing consumers may be outdated
   std::set<std::string, KeyLess> passed_over_queues_;     // queues that a consumer with room has passed over

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -18,8 +19,12 @@
 #include "conclave/v1/session.pb.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/common/stream_registry.h"
+#include "coordination/session/pending_requests.h"
 
 namespace conclave::coordination {
+
+// The first write creates revision 2, so no key has this create revision and a guard that requires it always fails.
+inline constexpr Revision kRevisionOfEmptyKeyspace(1);
 
 struct OperationContext {
   SessionId session;
@@ -27,7 +32,7 @@ struct OperationContext {
   const v1::SessionRequest& request;
   const std::vector<std::string>& names;
   bool is_state_current = false;   // a read round has confirmed that the state is no older than the request
-  uint32_t conflicts = 0;          // counts the guards that failed because of concurrent changes
+  uint32_t conflicts = 0;          // counts the commands that failed because of concurrent changes
   bool are_claims_loaded = false;  // the session's claims have just been loaded
   // True if another Acquire or Campaign of the session is in flight or is being withdrawn on this server.
   bool has_other_claims_in_flight = false;
@@ -66,6 +71,15 @@ using Outcome = std::variant<v1::SessionResponse, Queued, Waiting, Refusal, Deta
   return refusal;
 }
 
+// The leader's part in an operation's command.
+struct LeadersPart {
+  // Set if the leader has added a decision, which binds the whole command to its term (safety.md, rule 6). If the
+  // command fails, the operation is planned again with one more conflict.
+  Term term;
+  // Called with the command's result, also if the operation has been forgotten by then.
+  std::function<void(const RequestResult& result)> on_finished;
+};
+
 struct WaitState {
   v1::SessionResponse response;  // what the client gets if the wait ends now
   bool is_satisfied = false;
@@ -92,6 +106,11 @@ class Operation {
   [[nodiscard]] virtual std::optional<Duration> wait_timeout(const v1::SessionRequest&) const { return std::nullopt; }
 
   [[nodiscard]] virtual Plan plan(const OperationContext& context) = 0;
+  // Called just before the planned command is proposed. Once it has had a conflict, it must get no decision.
+  [[nodiscard]] virtual LeadersPart add_leaders_part(Instant /*now*/, const OperationContext& /*context*/,
+                                                     CommandBuilder& /*command*/) {
+    return {};
+  }
   // Called when the command was applied. `repeated` means that an earlier attempt had already been applied, so the
   // response must be derived from the current state.
   [[nodiscard]] virtual Outcome on_applied(const OperationContext& context, bool repeated) = 0;

@@ -16,8 +16,6 @@ using keyspace::ErrorId;
 using enum keyspace::GrpcCode;
 
 constexpr size_t kNamesPerOperationMax = 128;
-// The first write creates revision 2, so no key has this create revision and a guard that requires it always fails.
-constexpr Revision kRevisionOfEmptyKeyspace(1);
 // This refusal is final. Libraries up to 0.2.0 retry a transient one for ever, which can hold up their releases.
 constexpr Refusal kTooManyClaims{kFailedPrecondition, reason::kTooManyClaims,
                                  "a session holds or waits for at most 4,000 names: release some, or use more clients"};
@@ -65,6 +63,14 @@ bool may_give_up(const StreamRegistry::Stream* stream, const Operation* kind, co
 bool is_number_used(const keyspace::View& view, SessionId session, uint64_t sequence) {
   const keyspace::Session* const known = view.session(session);
   return known != nullptr && known->was_applied(sequence);
+}
+
+// The leader may have been deposed, or what its decision adds may not fit into a quota. A failed guard is left to the
+// operation, which knows whose it is.
+bool may_have_failed_for_decision(const RequestResult& answer) {
+  if (answer.kind == RequestResult::Kind::kApplied) return answer.reply->error == ErrorId::kPastTerm;
+  return answer.kind == RequestResult::Kind::kRefused && answer.reason != ErrorId::kNoLeader &&
+         answer.reason != ErrorId::kTooManyRequests;
 }
 
 bool asks_for_more(const v1::SessionRequest& request) {
@@ -208,8 +214,8 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
     entry->stage = Stage::kDeferred;
     return on_write_failed(now, session, sequence, *entry, ErrorId::kTooManyRequests);
   }
-  const Plan plan = entry->kind->plan(context);
-  if (const auto* command = std::get_if<CommandBuilder>(&plan)) {
+  Plan plan = entry->kind->plan(context);
+  if (auto* command = std::get_if<CommandBuilder>(&plan)) {
     // A command that failed and is planned again must not count itself.
     entry->stage = Stage::kDeferred;
     if (entry->kind->queues_claim() && !has_room_for_claims(session, entry->names.size())) {
@@ -221,7 +227,11 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
     // A fence would use up the sequence number, with which the client may try again.
     if (entry->kind->queues_claim() && !std::ranges::all_of(entry->names, may_queue))
       return on_write_failed(now, session, sequence, *entry, ErrorId::kNamespaceWaiters);
-    propose_command(now, session, sequence, *entry, Stage::kWrite, *command);
+    // An operation that has been left behind is dropped, and its command never gets a result.
+    LeadersPart leaders_part;
+    if (registry_.is_attached_to(entry->stream, session))
+      leaders_part = entry->kind->add_leaders_part(now, context, *command);
+    propose_command(now, session, sequence, *entry, Stage::kWrite, *command, 0, std::move(leaders_part));
   } else if (const auto* refusal = std::get_if<Refusal>(&plan)) {
     refuse_without_proposing(now, session, sequence, *entry, *refusal);
   } else if (const auto* detailed = std::get_if<DetailedRefusal>(&plan)) {
@@ -290,14 +300,23 @@ void Operations::run_deferred(Instant now) {
   }
 }
 
-BackendRequestId Operations::register_callback(SessionId session, uint64_t sequence) {
-  return pending_.add([this, session, sequence](Instant now, BackendRequestId request_id, const RequestResult& answer) {
-    on_answer(now, session, sequence, request_id, answer);
+BackendRequestId Operations::register_callback(SessionId session, uint64_t sequence,
+                                               std::function<void(const RequestResult&)> on_finished) {
+  if (!on_finished) {
+    // Most operations take this form, which is small enough to need no allocation.
+    return pending_.add([this, session, sequence](Instant now, BackendRequestId id, const RequestResult& answer) {
+      on_answer(now, session, sequence, id, answer);
+    });
+  }
+  return pending_.add([this, session, sequence, on_finished = std::move(on_finished)](Instant now, BackendRequestId id,
+                                                                                      const RequestResult& answer) {
+    on_finished(answer);
+    on_answer(now, session, sequence, id, answer);
   });
 }
 
 void Operations::propose_command(Instant now, SessionId session, uint64_t sequence, Entry& entry, Stage stage,
-                                 const CommandBuilder& command, uint64_t as_sequence) {
+                                 const CommandBuilder& command, uint64_t as_sequence, LeadersPart leaders_part) {
   // The client has left that stream, and another server may since have refused the operation. Under the incarnation
   // with which the client has come back, it would take effect all the same. But a Cancel outlives its own call,
   // because its operation may already have been answered as cancelled, and would leave a claim that nobody waits for.
@@ -309,12 +328,15 @@ void Operations::propose_command(Instant now, SessionId session, uint64_t sequen
   }
   entry.stage = stage;
   entry.incarnation = registry_.incarnation_of(session);
-  const BackendRequestId request_id = entry.request_id = register_callback(session, sequence);
+  entry.has_decision = leaders_part.term != Term();
+  const BackendRequestId request_id = entry.request_id =
+      register_callback(session, sequence, std::move(leaders_part.on_finished));
   backend_.write_checked(entry.stream, request_id,
                          {.kind = CommandKind::kInternal,
                           .session = session,
                           .incarnation = entry.incarnation,
-                          .sequence = as_sequence == 0 ? sequence : as_sequence},
+                          .sequence = as_sequence == 0 ? sequence : as_sequence,
+                          .term = leaders_part.term},
                          command.build());
 }
 
@@ -396,6 +418,11 @@ void Operations::on_answer(Instant now, SessionId session, uint64_t sequence, Ba
   Entry* const entry = find(session, sequence);
   if (entry == nullptr || entry->request_id != request_id) return;
   entry->request_id = 0;
+  if (std::exchange(entry->has_decision, false) && !entry->is_cancelled && may_have_failed_for_decision(answer)) {
+    REACHED(session_decision_left_out);
+    ++entry->conflicts;
+    return run(now, session, sequence);
+  }
   if (entry->stage == Stage::kRegisteringAgain) return on_registered_again(now, session, sequence, *entry, answer);
   if (entry->stage == Stage::kStoppingWait) {
     if (answer.kind == RequestResult::Kind::kRefused) entry->refusal = refusal_of(answer.reason);

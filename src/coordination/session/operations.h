@@ -125,6 +125,7 @@ class Operations {
     bool is_cancelled = false;  // a Cancel is waiting for this operation's result
     bool is_withdrawn = false;  // the client has disconnected
     bool has_stopped_waiting = false;
+    bool has_decision = false;  // the proposed command carries one of the leader
     uint64_t incarnation = 0;  // the incarnation in the proposed command
     Refusal refusal;
     std::unique_ptr<DetailedRefusal> detailed_refusal;  // owns the message of `refusal`, unless that is a constant
@@ -146,11 +147,12 @@ class Operations {
   void run_cancels_of(Instant now, SessionId session, uint64_t target);
   void propose_claim_deletion(Instant now, SessionId session, uint64_t sequence, Entry& entry);
 
-  [[nodiscard]] BackendRequestId register_callback(SessionId session, uint64_t sequence);
+  [[nodiscard]] BackendRequestId register_callback(SessionId session, uint64_t sequence,
+                                                   std::function<void(const RequestResult&)> on_finished = {});
   // Proposes the command under `as_sequence`, or under the operation's own sequence number if that is zero. Drops the
   // operation instead if the session has left the stream that brought it.
   void propose_command(Instant now, SessionId session, uint64_t sequence, Entry& entry, Stage stage,
-                       const CommandBuilder& command, uint64_t as_sequence = 0);
+                       const CommandBuilder& command, uint64_t as_sequence = 0, LeadersPart leaders_part = {});
   void refuse_without_proposing(Instant now, SessionId session, uint64_t sequence, Entry& entry,
                                 const Refusal& refusal);
 

@@ -48,6 +48,7 @@ class FakeBackend : public SessionsBackend {
   void keep_alive(BackendRequestId request_id, std::vector<LeaseId> leases) override {
     keep_alives_.emplace_back(request_id, std::move(leases));
   }
+  bool has_backlog() const override { return lags_in_applying; }
   bool is_stopping() const override { return stops; }
   bool is_quota_full(ByteView) const override { return has_full_quota; }
   std::string hash_of(ByteView secret) const override {
@@ -152,6 +153,11 @@ class FakeBackend : public SessionsBackend {
     writes_.pop_front();
     coordinator_.on_write_unknown(now, delayed_writes_.back().request_id);
   }
+  void refuse_write(keyspace::ErrorId reason) {
+    const BackendRequestId request_id = writes_.front().request_id;
+    writes_.pop_front();
+    coordinator_.on_write_refused(now, request_id, reason);
+  }
   void apply_delayed_writes() {
     for (Write& write : std::exchange(delayed_writes_, {})) apply(write.header, write.body, 0);
   }
@@ -219,6 +225,7 @@ class FakeBackend : public SessionsBackend {
   bool checks_state = false;  // step() calls check_state(), which a benchmark must not pay for
   bool refuses_writes = false;
   bool stops = false;
+  bool lags_in_applying = false;
   bool has_full_quota = false;
   std::map<StreamId, std::deque<v1::SessionResponse>> sent;
   // Sees each entry before the coordinator does.
@@ -338,6 +345,12 @@ inline std::string describe(const v1::SessionResponse& response) {
       return out + " consuming";
     case ResponseKind::kTaskEnded:
       return out + (response.task_ended().again() ? " ended, again" : " ended");
+    case ResponseKind::kTasksEnded:
+      out += " ended";
+      for (const int result : response.tasks_ended().results()) out += " " + v1::DoneResult_Name(result);
+      return out;
+    case ResponseKind::kBusy:
+      return out + " busy";
     case ResponseKind::kEnqueued:
       out += " enqueued";
       for (const int result : response.enqueued().results()) out += " " + v1::EnqueueResult_Name(result);

@@ -290,32 +290,4 @@ std::string done_timer_key(const TaskName& name) {
   return record_key_of_task(kDoneTimerPrefix, name);
 }
 
-std::string enqueue_results_key(LeaseId lease, uint64_t sequence) {
-  return fmt::format("enqueued/{:x}/{}", static_cast<uint64_t>(lease.value()),
-                     sequence % keyspace::kSessionDedupWindow);
-}
-
-std::string encode(const EnqueueResults& record) {
-  std::string out;
-  ByteWriter writer(out);
-  writer.fixed(kFormatVersion);
-  writer.varint(record.sequence);
-  for (const v1::EnqueueResult result : record.results) writer.fixed(static_cast<uint8_t>(result));
-  return out;
-}
-
-bool decode(ByteView bytes, EnqueueResults& out) {
-  ByteReader reader(bytes);
-  const uint8_t version = reader.fixed<uint8_t>();
-  EnqueueResults record{.sequence = reader.varint()};
-  while (reader.ok() && !reader.finished()) {
-    const uint8_t result = reader.fixed<uint8_t>();
-    if (!v1::EnqueueResult_IsValid(result)) return false;
-    record.results.push_back(static_cast<v1::EnqueueResult>(result));
-  }
-  if (!reader.finished() || version != kFormatVersion) return false;
-  out = std::move(record);
-  return true;
-}
-
 }  // namespace conclave::coordination

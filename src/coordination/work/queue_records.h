@@ -9,7 +9,7 @@
 //   later/QUEUE\0TASK        the delay before feature level 6: a record that lasts until its lease expires
 //   unique/QUEUE\0TASK       marks a task whose name is to be remembered when it is done
 //   timer/done/QUEUE\0TASK   a timer that remembers it
-//   enqueued/HEX/SLOT        a record with the results of an enqueue that skipped tasks, on the session's lease
+//   enqueued/HEX/SLOT        a record with the result for each task of an operation (part_results.h)
 //   handed-out               a record that each leader command checks and rewrites, which serialises them
 //
 // task_attachments.h has the records of headers, stack traces and endings, and task_records.h lists all kinds.
@@ -148,15 +148,5 @@ struct TaskRecord {
 [[nodiscard]] std::string encode_unique_mark(uint64_t unique_for_ms);
 [[nodiscard]] std::optional<uint64_t> decode_unique_mark(ByteView bytes);
 [[nodiscard]] std::string done_timer_key(const TaskName& name);
-
-struct EnqueueResults {
-  uint64_t sequence = 0;
-  std::vector<v1::EnqueueResult> results;
-  friend bool operator==(const EnqueueResults&, const EnqueueResults&) = default;
-};
-// A session has one slot for each operation that it can have in flight.
-[[nodiscard]] std::string enqueue_results_key(LeaseId lease, uint64_t sequence);
-[[nodiscard]] std::string encode(const EnqueueResults& record);
-[[nodiscard]] bool decode(ByteView bytes, EnqueueResults& out);
 
 }  // namespace conclave::coordination

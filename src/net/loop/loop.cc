@@ -152,6 +152,8 @@ void Loop::wait() {
   }
   const Duration sleep = until == kNever ? kSleepMax : std::min(until - now, kSleepMax);
   self.context.run_one_for(sleep);
+  // A handler that has woken the loop has read the clock before it ran.
+  time_asleep_ += (self.in_turn ? now_ : self.clock.now()) - now;
   const std::lock_guard lock(self.mutex);
   self.is_asleep = false;
 }

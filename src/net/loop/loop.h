@@ -41,6 +41,9 @@ class Loop {
   // Returns the time at which the current turn began.
   [[nodiscard]] Instant now() const { return now_; }
 
+  // Returns the total time for which the loop has had nothing to do.
+  [[nodiscard]] Duration time_asleep() const { return time_asleep_; }
+
   // Runs `work` on the loop's thread in a later turn. Safe to call from any thread. Several calls share one wake-up.
   void post(std::move_only_function<void()> work);
 
@@ -69,6 +72,7 @@ class Loop {
   void run_low_priority();
   std::unique_ptr<Implementation> implementation_;
   Instant now_{};
+  Duration time_asleep_{};
 };
 
 }  // namespace conclave::net

@@ -10,6 +10,7 @@ namespace {
 
 constexpr Duration kMeasurementInterval = std::chrono::seconds(1);
 // The thresholds, in margins beyond the room for one snapshot.
+constexpr uint64_t kAmpleMargins = 16;
 constexpr uint64_t kWarningMargins = 8;
 constexpr uint64_t kShortMargins = 4;
 constexpr uint64_t kTimelineMargins = 1;
@@ -117,6 +118,10 @@ uint64_t DiskBudget::missing_bytes() const {
   const bool lacks_fallback = space_.snapshot_count < wal::kSnapshotsKept;
   const uint64_t missing = shortfall((kWarningMargins * margin_bytes()) + (lacks_fallback ? snapshot_bytes() : 0));
   return missing == 0 ? 0 : missing + space_.used_reserve_bytes;
+}
+
+bool DiskBudget::has_ample_space() const {
+  return !is_short() && shortfall(kAmpleMargins * margin_bytes()) == 0;
 }
 
 uint64_t DiskBudget::free_bytes_asked_of_timeline(Instant now) const {

@@ -56,6 +56,8 @@ class DiskBudget {
   [[nodiscard]] std::optional<uint64_t> free_bytes() const;
   // Returns how much space must be added to end the warning, or zero.
   [[nodiscard]] uint64_t missing_bytes() const;
+  // Returns whether a longer log would leave the server far from that warning.
+  [[nodiscard]] bool has_ample_space() const;
   // Returns the free space for which the timeline must delete its records. It is zero until nothing else has helped.
   [[nodiscard]] uint64_t free_bytes_asked_of_timeline(Instant now) const;
 

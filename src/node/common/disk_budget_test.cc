@@ -70,5 +70,33 @@ TEST_F(DiskBudgetTest, TheTimelineStaysWhileASnapshotIsAboutToFreeTheLog) {
   EXPECT_EQ(budget().free_bytes_asked_of_timeline(group_.now), budget().state_bytes() + kSegment);
 }
 
+// Returns how many puts, of about 1 KiB, pass between two snapshots once the history is large.
+int puts_between_snapshots(bool is_memory_ample, uint64_t free_segments) {
+  testing::Group group(1, {.snapshot_threshold_bytes = 100'000});
+  group.elect();
+  Replica& replica = group.replica(1);
+  replica.set_memory_ample(is_memory_ample);
+  const uint64_t segment = wal::kSegmentBytesDefault;
+  SpaceMeasured space{.segment_bytes = segment, .snapshot_count = 2};
+  space.free_bytes = free_segments * segment;
+  replica.on_storage(group.now, space);
+  const auto put_until_snapshot = [&] {
+    int puts = 0;
+    for (group.member(1).snapshots_begun = 0; group.member(1).snapshots_begun == 0; group.settle(), ++puts)
+      (void)group.put(1, std::string(1000, 'k'));
+    replica.on_storage(group.now, SnapshotStored{});
+    return puts;
+  };
+  for (int snapshot = 0; snapshot < 20; ++snapshot) (void)put_until_snapshot();
+  return put_until_snapshot();
+}
+
+TEST(SnapshotThresholdTest, ALargeStateIsWrittenLessOftenOnlyWithAmpleMemoryAndDisk) {
+  const int usual = puts_between_snapshots(false, 100);
+  EXPECT_NEAR(usual, 100, 10);
+  EXPECT_NEAR(puts_between_snapshots(true, 100), 4 * usual, 10);
+  EXPECT_EQ(puts_between_snapshots(true, 15), usual);
+}
+
 }  // namespace
 }  // namespace conclave::node

@@ -117,7 +117,8 @@ struct ReplicaOptions {
   // Controls the leader's automatic compaction of history, which is on by default.
   keyspace::HistoryBudget::Options history;
   // A snapshot is taken when the log since the last snapshot exceeds both this size and a quarter of the state's size.
-  // This keeps the log proportional to the state, and the cost of snapshots proportional to the writes.
+  // This keeps the log proportional to the state, and the cost of snapshots proportional to the writes. With ample
+  // memory and disk, it may wait for four times this size.
   uint64_t snapshot_threshold_bytes = uint64_t{64} << 20;
   // A snapshot is late once the next one is due and this much has been applied since it began. Bulk writes then wait
   // for it; see Snapshotter::bulk_bytes_allowed().

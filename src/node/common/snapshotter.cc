@@ -18,6 +18,9 @@ constexpr size_t kChunksPendingMax = 16;
 // A write during a snapshot is in memory up to three times: as history, as log, and as the log of the snapshot before.
 // At this pace, all of that is as large as the state, which is what the sizing formula allows.
 constexpr uint64_t kSnapshotBytesPerBulkByte = 3;
+constexpr uint64_t kRelaxedLogBytesPerStateByte = 2;
+// With the defaults, a start then replays no more log than it does with a state of half the quota.
+constexpr uint64_t kRelaxedThresholdFactorMax = 4;
 
 }  // namespace
 
@@ -52,7 +55,7 @@ void Snapshotter::start_if_due(Instant now) {
   disk_budget_.drop_fallback_if_due();
   if (snapshot_in_progress_ || state_.keyspace().is_busy() || now < snapshot_not_before_) return;
   // The commands' bytes are what the log takes in memory. On disk, one small write at a time takes far more.
-  const uint64_t threshold = threshold_bytes();
+  const uint64_t threshold = relaxed_threshold_bytes();
   if (!must_retake_snapshot_ && bytes_applied_since_snapshot_ < threshold &&
       !disk_budget_.is_snapshot_due(now, threshold)) {
     return;
@@ -65,6 +68,7 @@ void Snapshotter::start_if_due(Instant now) {
   const SnapshotMetadata metadata{.last = {.term = state_.applied_term(), .index = state_.applied()},
                                   .membership = membership};
   bytes_applied_since_snapshot_ = 0;
+  state_bytes_at_snapshot_ = disk_budget_.state_bytes();
   must_retake_snapshot_ = false;
   snapshot_in_progress_.emplace(
       LocalSnapshot{.metadata = metadata, .reader = std::make_unique<keyspace::SnapshotReader>(state_.keyspace())});
@@ -182,6 +186,14 @@ uint64_t Snapshotter::threshold_bytes() const {
   const auto self = std::ranges::find(members, options_.raft.self, &Member::id);
   if (self == members.end()) return due;
   return due - due * static_cast<uint64_t>(self - members.begin()) / members.size();
+}
+
+// A full history is several times the ordinary threshold, and rewriting it that often takes a quarter of a busy
+// server's time. The present size would not do, because a compaction halves it on all servers at once.
+uint64_t Snapshotter::relaxed_threshold_bytes() const {
+  if (!is_memory_ample_ || !disk_budget_.has_ample_space()) return threshold_bytes();
+  return std::max(threshold_bytes(), std::min(kRelaxedLogBytesPerStateByte * state_bytes_at_snapshot_,
+                                              kRelaxedThresholdFactorMax * options_.snapshot_threshold_bytes));
 }
 
 void Snapshotter::store_chunk(const raft::ChunkToStore& chunk) {

@@ -26,6 +26,7 @@ class Snapshotter {
   }
   [[nodiscard]] bool is_installing() const { return pending_install_.has_value(); }
 
+  void set_memory_ample(bool is_ample) { is_memory_ample_ = is_ample; }
   void record_applied(size_t bytes) { bytes_applied_since_snapshot_ += bytes; }
   // Returns how many more bytes of bulk writes this server may send. The log and the history stay in memory until
   // snapshots release them, so writes that outrun a snapshot would use it all. While one is late, they follow its pace.
@@ -70,6 +71,8 @@ class Snapshotter {
   // Returns the size of the log that triggers a snapshot. The first threshold depends on the server's position
   // in the member list, which staggers the members' snapshots from then on.
   [[nodiscard]] uint64_t threshold_bytes() const;
+  // The same, raised as far as memory and disk allow if the last snapshot was costly.
+  [[nodiscard]] uint64_t relaxed_threshold_bytes() const;
   [[nodiscard]] bool is_late() const;
   void store_chunk(const raft::ChunkToStore& chunk);
 
@@ -83,6 +86,8 @@ class Snapshotter {
 
   std::optional<LocalSnapshot> snapshot_in_progress_;
   uint64_t bytes_applied_since_snapshot_ = 0;  // since the last snapshot was started
+  uint64_t state_bytes_at_snapshot_ = 0;
+  bool is_memory_ample_ = false;
   Instant snapshot_not_before_{};
   bool must_retake_snapshot_ = false;  // the last attempt failed, or the newest snapshot file is unreadable
   Instant last_retake_at_{};

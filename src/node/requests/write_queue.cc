@@ -83,7 +83,7 @@ void WriteQueue::write(Instant now, RequestId request_id, keyspace::CommandHeade
 WriteLane WriteQueue::choose_lane(const keyspace::CommandHeader& header, ByteView body) {
   if (driver_.takes_only_releases() && is_needed_when_full(header, body)) return WriteLane::kRelease;
   if (purposes_.read(header, body) != keyspace::Purpose::kOther) return WriteLane::kRelease;
-  if (header.term.value() != 0) return WriteLane::kWrite;
+  if (header.term.value() != 0 && !header.session.is_set()) return WriteLane::kWrite;
   const bool is_bulk = body.size() >= options_.bulk_write_bytes_min || bulk_writes_by_session_.contains(header.session);
   return is_bulk ? WriteLane::kBulk : WriteLane::kWrite;
 }

@@ -76,10 +76,12 @@ class Group {
   struct Member final : InMemoryServer, ReplicaClients {
     Group* group = nullptr;
     int reserve_job_count = 0;
+    int snapshots_begun = 0;
     uint64_t feature_level_max = 0;  // the highest supported feature level after the next restart
 
     void store(StorageJob job) override {
       if (std::holds_alternative<UseReservedSpaceJob>(job)) ++reserve_job_count;
+      if (std::holds_alternative<SnapshotBeginJob>(job)) ++snapshots_begun;
       InMemoryServer::store(std::move(job));
     }
     void send(NodeId to, env::Lane lane, std::string frame) override {

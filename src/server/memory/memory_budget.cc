@@ -13,6 +13,7 @@ constexpr uint64_t kFixedMemoryBytes = uint64_t{768} << 20;
 
 // These are percentages of the limit. The rest is for writes that come through other servers, and for the kernel's
 // buffers, which a cgroup counts too.
+constexpr uint64_t kAmplePercent = 40;
 constexpr uint64_t kRelievedPercent = 75;
 constexpr uint64_t kShortPercent = 80;
 constexpr uint64_t kCriticalPercent = 90;
@@ -41,6 +42,7 @@ bool MemoryBudget::is_near_limit(const Sample& sample) {
 void MemoryBudget::update(const Sample& sample) {
   const uint64_t free = sample.limit - std::min(sample.limit, sample.resident);
   response_room_ = sample.limit == 0 ? UINT64_MAX : std::max(free / kResponseCopies, kResponseRoomMin);
+  is_ample_ = sample.limit != 0 && !uses_percent(sample, kAmplePercent);
   if (!is_near_limit(sample)) {
     store_at_shortage_.reset();
   } else if (!store_at_shortage_ && uses_percent(sample, kShortPercent)) {

@@ -23,11 +23,14 @@ class MemoryBudget {
 
   void update(const Sample& sample);
   [[nodiscard]] api::MemoryPressure pressure() const { return pressure_; }
+  // Returns whether so much is free that some can be spent on speed.
+  [[nodiscard]] bool is_ample() const { return is_ample_; }
   // Returns the size of the largest response that may be built as a whole.
   [[nodiscard]] uint64_t response_room() const { return response_room_; }
 
  private:
   uint64_t response_room_ = UINT64_MAX;
+  bool is_ample_ = false;
   api::MemoryPressure pressure_ = api::MemoryPressure::kNone;
   std::optional<uint64_t> store_at_shortage_;  // set while the process is near its limit
 };

@@ -20,6 +20,7 @@ class MemoryMonitor {
 
   void poll(Instant now, uint64_t quota_bytes, uint64_t store_bytes);
   [[nodiscard]] api::MemoryPressure pressure() const { return budget_.pressure(); }
+  [[nodiscard]] bool is_ample() const { return budget_.is_ample(); }
   [[nodiscard]] uint64_t response_room() const { return budget_.response_room(); }
   [[nodiscard]] uint64_t limit() const { return limit_; }
   [[nodiscard]] uint64_t needed() const { return needed_; }

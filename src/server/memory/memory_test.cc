@@ -73,6 +73,17 @@ TEST(MemoryBudgetTest, AResponseMayTakeAQuarterOfWhatIsFree) {
   EXPECT_EQ(room_mib(0, 600), UINT64_MAX >> 20);
 }
 
+TEST(MemoryBudgetTest, MemoryIsAmpleOnlyFarBelowAKnownLimit) {
+  MemoryBudget budget;
+  const auto is_ample = [&budget](uint64_t limit, uint64_t resident) {
+    budget.update({.limit = limit, .resident = resident});
+    return budget.is_ample();
+  };
+  EXPECT_TRUE(is_ample(1000, 399));
+  EXPECT_FALSE(is_ample(1000, 400));
+  EXPECT_FALSE(is_ample(0, 1));
+}
+
 TEST(MemoryBudgetTest, NoQuotaIsTooLargeToCompare) {
   EXPECT_GT(memory_needed(uint64_t{1} << 63, 0), uint64_t{1} << 60);
   EXPECT_EQ(memory_needed(0, 1), 0U);

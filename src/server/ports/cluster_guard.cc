@@ -30,6 +30,7 @@ v1::IdentifyResponse identify(const ServedCluster& cluster) {
   if (cluster.raft->status().voter) response.set_voter_id(fmt::format("{:x}", cluster.self.value()));
   if (cluster.replaced_leader.is_set() && response.has_leader())
     response.set_replaced_leader_id(fmt::format("{:x}", cluster.replaced_leader.value()));
+  response.set_takes_busy_sessions(cluster.raft->leader() == cluster.self && cluster.has_time_to_spare);
   return response;
 }
 

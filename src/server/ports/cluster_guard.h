@@ -18,6 +18,7 @@ struct ServedCluster {
   const raft::Raft* raft = nullptr;  // null until the replica runs
   NodeId replaced_leader;            // the leader before the current one, if it has been silent since
   bool is_stalled = false;
+  bool has_time_to_spare = false;
 };
 
 // Each returns nothing if the request is for the rest of the server.

@@ -4,6 +4,7 @@
 #include "coordination/common/command_builder.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/queue/queue_settings.h"
+#include "coordination/work/part_results.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "tests/formats/compat/golden.h"
@@ -22,7 +23,7 @@ struct Level6Values {
   TimerRecord started{.is_started = true, .time = 90s, .payload = "x"};
   TaskRecord task{.attempts = 300, .error = "no such address", .as_of = Revision(17), .runs_among_max = 2};
   ConsumerRecord take{.once = true, .worker = "w1", .queues = {"emails"}, .take_wait_ms = 30'000};
-  EnqueueResults results{.sequence = 70, .results = {v1::ENQUEUED, v1::RECENTLY_DONE}};
+  PartResults results{.sequence = 70, .results = {v1::ENQUEUED, v1::RECENTLY_DONE}};
   LossRecord loss{.length = 90s, .worker = "w1", .kept_for = 30s, .lease = LeaseId(0x1f)};
   ReleaseRecord release{.item = "acme", .to = "w2"};
   std::string settings = R"({"attempts":3,"backoff_ms":"500","backoff_max_ms":"60000","running_max":9,)"
@@ -37,7 +38,7 @@ TEST(Timers, AreWrittenAsTheyWere) {
                       {"done-timer-key", done_timer_key(values.name)},
                       {"loss-timer-key", loss_timer_key("tenants", "acme")},
                       {"unique-key", unique_mark_key(values.name)},
-                      {"results-key", enqueue_results_key(LeaseId(0x1f), 70)},
+                      {"results-key", part_results_key(LeaseId(0x1f), 70)},
                       {"clock", encode_clock(5s)},
                       {"started-timer", encode(values.started)},
                       {"task-timer", encode_task_timer(1h, Revision(17))},
