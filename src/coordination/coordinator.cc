@@ -83,7 +83,7 @@ void Coordinator::Impl::request(Instant now, StreamId id, v1::SessionRequest&& r
       elections.observers().stop(id, session, request.stop_observing().name());
       return;
     default:
-      busy_sessions.on_operation(now, session);
+      busy_sessions.on_operation(now, session, request);
       operations.submit(now, id, std::move(request));
   }
 }

@@ -1,5 +1,6 @@
 #include "coordination/session/busy_sessions.h"
 
+#include <algorithm>
 #include <chrono>
 #include <utility>
 
@@ -33,11 +34,13 @@ void BusySessions::on_outage(Instant now) {
   next_hint_at_ = now + kHintPauseAfterOutage;
 }
 
-void BusySessions::on_operation(Instant now, SessionId session) {
+void BusySessions::on_operation(Instant now, SessionId session, const v1::SessionRequest& request) {
   const auto found = is_leader_ ? sessions_.end() : sessions_.find(session);
   if (found == sessions_.end()) return;
   Session& state = found->second;
-  ++state.operations;
+  // A library merges more operations the slower they are answered, so each task counts.
+  state.operations +=
+      static_cast<size_t>(std::max({1, request.enqueue_many().tasks_size(), request.done_many().tasks_size()}));
   if (const Duration elapsed = now - state.window_began; elapsed >= kBusyWindow) {
     const double rate = static_cast<double>(state.operations) / std::chrono::duration<double>(elapsed).count();
     state.busy_windows = rate >= options_.busy_operations_per_second ? state.busy_windows + 1 : 0;

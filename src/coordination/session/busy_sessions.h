@@ -13,7 +13,7 @@ class BusySessions final : public Primitive {
  public:
   explicit BusySessions(const SessionParts& parts) : options_(parts.options), registry_(parts.registry) {}
 
-  void on_operation(Instant now, SessionId session);
+  void on_operation(Instant now, SessionId session, const v1::SessionRequest& request);
 
   void on_applied(Instant /*now*/, const keyspace::Applied& /*applied*/) override {}
   void on_outage(Instant now) override;
