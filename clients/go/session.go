@@ -87,7 +87,7 @@ func (s *session) submit(kind string, body any) (*core.Operation, <-chan core.En
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if task, ok := body.(mergeable); ok {
-		op := s.core.SubmitMergeable(task.Enqueue)
+		op := s.core.SubmitUnnamed(task.Enqueue)
 		result := s.resultOf(op)
 		s.gather()
 		return op, result
@@ -326,7 +326,7 @@ func (s *session) resultOf(op *core.Operation) <-chan core.Ended {
 	return result
 }
 
-// gather advances once the callers that can run now have added their enqueues. It lets go of the mutex meanwhile.
+// gather advances once the callers that can run now have added their enqueues or completions. It lets go of the mutex meanwhile.
 func (s *session) gather() {
 	if s.isGathering {
 		return

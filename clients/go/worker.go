@@ -232,7 +232,7 @@ func (w *worker) send(j *job, kind string, body any) {
 	defer s.mu.Unlock()
 	delete(s.jobs, j.Assignment)
 	reportLimit := time.AfterFunc(s.cluster.Timeout, func() { w.end(j) })
-	s.results[s.core.Submit(kind, body)] = func(ended core.Ended) {
+	onEnded := func(ended core.Ended) {
 		// After any other outcome the event stream reports a loss, or the session has ended.
 		if ended.Outcome == core.Done {
 			s.assignments.OnReturned(j.Assignment, int64(ended.Answer.Revision))
@@ -244,7 +244,13 @@ func (w *worker) send(j *job, kind string, body any) {
 			w.end(j)
 		}
 	}
-	s.advance()
+	if done, isDone := body.(*wire.Done); isDone {
+		s.results[s.core.SubmitDone(done)] = onEnded
+		s.gather()
+	} else {
+		s.results[s.core.Submit(kind, body)] = onEnded
+		s.advance()
+	}
 }
 
 func (w *worker) end(j *job) {

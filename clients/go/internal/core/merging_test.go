@@ -8,7 +8,7 @@ import (
 
 func TestAMergedEnqueueIsRepeatedUntilItsLastCallerHasGone(t *testing.T) {
 	var o Operations
-	first, second := o.SubmitMergeable(&wire.Enqueue{}), o.SubmitMergeable(&wire.Enqueue{})
+	first, second := o.SubmitUnnamed(&wire.Enqueue{}), o.SubmitUnnamed(&wire.Enqueue{})
 	o.takeDue(0)
 	freed := o.Drop(first)
 	if o.onDetached(); freed != 0 || len(o.takeDue(0)) != 1 {
@@ -22,7 +22,7 @@ func TestAMergedEnqueueIsRepeatedUntilItsLastCallerHasGone(t *testing.T) {
 
 func TestADroppedPartIsNotSentSinglyAfterARefusal(t *testing.T) {
 	var o Operations
-	first, second := o.SubmitMergeable(&wire.Enqueue{}), o.SubmitMergeable(&wire.Enqueue{})
+	first, second := o.SubmitUnnamed(&wire.Enqueue{}), o.SubmitUnnamed(&wire.Enqueue{})
 	o.takeDue(0)
 	o.Drop(first)
 	o.onRefused(0, 1, "INVALID_REQUEST", "")

@@ -76,10 +76,10 @@ type Operation struct {
 	attemptsInDoubt int
 	refusalsInDoubt int
 	isReported      bool
-	target          *Operation   // the claim that a release or cancel withdraws
-	mergedBytes     int          // what it adds to a merged enqueue; zero if it goes alone
-	parts           []*Operation // of a merged enqueue
-	whole           *Operation   // the merged enqueue that it is a part of
+	target          *Operation // the claim that a release or cancel withdraws
+	merging         merging
+	parts           []*Operation // of a merged operation
+	whole           *Operation   // the merged operation that it is a part of
 
 	// The remaining fields belong to claims.
 	isClaim      bool
@@ -96,7 +96,7 @@ type Operation struct {
 // GivesBack reports whether abandoning the operation would block others for as long as the session lives.
 func (r Request) GivesBack() bool {
 	switch r.Kind {
-	case "cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed", "postpone":
+	case "cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "done_many", "failed", "postpone":
 		return true
 	}
 	return false

@@ -25,16 +25,18 @@ const (
 // In JSON, answers and notifications travel on different connections, so either can overtake the other. A notification that
 // comes before its claim's answer is kept until then, and one from before the claim's revision is dropped.
 type Operations struct {
-	events        []Event
-	due           []Request // only for its room
-	hasEnded      bool
-	lastSequence  uint64
-	givingBack    []*Operation // These wait for a number, and go first.
-	unnumbered    []*Operation // These wait for a number too.
-	refused       []*Operation // These have given up their numbers, and are sorted by retryAt.
-	unanswered    []*Operation // by sequence number
-	gathered      []*Operation // These enqueues wait for others, with which they are merged.
-	gatheredBytes int
+	events       []Event
+	due          []Request // only for its room
+	hasEnded     bool
+	lastSequence uint64
+	givingBack   []*Operation // These wait for a number, and go first.
+	unnumbered   []*Operation // These wait for a number too.
+	refused      []*Operation // These have given up their numbers, and are sorted by retryAt.
+	unanswered   []*Operation // by sequence number
+
+	gatheredEnqueues, gatheredDones gathering
+	mayMergeDone                    bool // by the latest attach
+
 	// A session can have one claim on a name. The first operation of each list has it, and the others are blocked.
 	claims map[Name][]*Operation
 	timed  []*Operation // the unreported claims that have a deadline, by deadline
@@ -100,7 +102,7 @@ func (o *Operations) OnlyWithdrawsClaims() bool {
 			return false
 		}
 	}
-	pending := slices.Concat(o.unnumbered, o.refused, o.unanswered, o.gathered)
+	pending := slices.Concat(o.unnumbered, o.refused, o.unanswered, o.gathered())
 	return len(o.claims) > 0 && !slices.ContainsFunc(pending, func(op *Operation) bool { return !op.GivesBack() })
 }
 
@@ -163,7 +165,7 @@ func (o *Operations) Drop(op *Operation) (sequence uint64) {
 
 // isReleaseStuck notes a renewal, and reports whether renewals have overtaken one unanswered release for a whole TTL.
 func (o *Operations) isReleaseStuck(now clock.Instant, ttl time.Duration) bool {
-	pending := slices.Concat(o.unanswered, o.givingBack)
+	pending := slices.Concat(o.unanswered, o.givingBack, o.gatheredDones.waiting)
 	oldest := slices.IndexFunc(pending, (*Operation).GivesBack)
 	if oldest < 0 {
 		return false
@@ -205,9 +207,7 @@ func (o *Operations) takeDue(now clock.Instant) []Request {
 	for len(o.refused) > 0 && o.refused[0].retryAt <= now {
 		o.lineUp(takeFirst(&o.refused))
 	}
-	if len(o.gathered) > 0 && o.hasRoomForMerge() {
-		o.lineUpGathered()
-	}
+	o.lineUpGathered()
 	for len(o.givingBack)+len(o.unnumbered) > 0 && !o.isWindowFull() {
 		line := &o.givingBack
 		if len(*line) == 0 {
@@ -215,7 +215,7 @@ func (o *Operations) takeDue(now clock.Instant) []Request {
 		}
 		op := takeFirst(line)
 		if op.Stage == Ready {
-			op = o.withFollowers(op)
+			op = o.withFollowers(op, line)
 			o.lastSequence++
 			op.Sequence = o.lastSequence
 			o.unanswered = append(o.unanswered, op)
@@ -322,7 +322,7 @@ func (o *Operations) endAll(reason, message string, isConfirmed bool) {
 	for _, claims := range o.claimsInOrder() {
 		all = append(all, claims...)
 	}
-	all = slices.Concat(all, o.unanswered, o.givingBack, o.unnumbered, o.gathered, o.refused)
+	all = slices.Concat(all, o.unanswered, o.givingBack, o.unnumbered, o.gathered(), o.refused)
 	*o = Operations{events: o.events, hasEnded: true}
 	for _, op := range all {
 		op.Stage = Finished

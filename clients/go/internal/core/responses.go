@@ -108,6 +108,9 @@ func (o *Operations) retryLater(now clock.Instant, op *Operation, reason, messag
 	if reason == "NO_QUORUM" {
 		return // No other operation would pass either.
 	}
+	if op.Kind == "done_many" {
+		return // It is in doubt, and only its number gets each part its first answer.
+	}
 	// Only a transient reason promises that the attempt had no effect.
 	if op.attemptsInDoubt > 0 || !reasons.IsTransient(reason) {
 		op.refusalsInDoubt++
@@ -128,7 +131,7 @@ func (o *Operations) retryLater(now clock.Instant, op *Operation, reason, messag
 
 // rest has an operation wait for its retry without a number.
 func (o *Operations) rest(now clock.Instant, op *Operation) {
-	op.Sequence, op.early, op.mergedBytes = 0, nil, 0
+	op.Sequence, op.early, op.merging, op.retryAt = 0, nil, merging{}, now+RetryDelay
 	if !op.GivesBack() {
 		op.retryAt = now + RetryDelay*clock.Instant(min(1+len(o.refused)/limits.SequenceWindow, retryDelaysMax))
 	}

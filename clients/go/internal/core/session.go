@@ -175,7 +175,7 @@ func (s *Session) OnEvent(now clock.Instant, event *wire.SessionResponse) {
 	s.OnPlace(event.Place)
 	switch {
 	case event.Attached != nil:
-		s.IsAttached, s.renewAt = true, now
+		s.IsAttached, s.renewAt, s.mayMergeDone = true, now, event.Attached.MayMergeDone
 		s.reconcile(event.Attached)
 		// A release that fails again and again can cut off the answers to renewals that still reach the server.
 		if s.State == Jeopardy {

@@ -56,10 +56,11 @@ func TestVectors(t *testing.T) {
 		t.Skip("the vectors are in Conclave's repository, outside this module")
 	}
 	common, _ := filepath.Glob(directory + "/*.json")
+	merged, _ := filepath.Glob(directory + "/merging/*.json")
 	overHTTP, _ := filepath.Glob(directory + "/http/*.json")
 	onStream, _ := filepath.Glob(directory + "/stream/*.json")
 	count := 0
-	for _, path := range slices.Concat(common, overHTTP, onStream) {
+	for _, path := range slices.Concat(common, merged, overHTTP, onStream) {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -151,10 +152,14 @@ func (p *player) call(s step, suffix string) {
 		}
 		op = p.Submit(s.Call, body)
 	case "enqueue_unnamed":
-		op = p.SubmitMergeable(&wire.Enqueue{Queue: s.Name})
+		op = p.SubmitUnnamed(&wire.Enqueue{Queue: s.Name})
 	case "give_back", "done", "failed":
-		op = p.Submit(s.Call, nil)
-		p.returning[op] = Assignment{s.Name, s.Item, s.Token}
+		if s.Call == "done" {
+			op = p.SubmitDone(&wire.Done{Queue: s.Name, Task: s.Item + suffix, Token: wire.Int(s.Token)})
+		} else {
+			op = p.Submit(s.Call, nil)
+		}
+		p.returning[op] = Assignment{s.Name, s.Item + suffix, s.Token}
 		delete(p.running, p.returning[op])
 	default:
 		claim := Claim{Kind: s.Call, Name: Name{s.Name + suffix, s.Member}, IsTry: s.Try, MayWait: s.IfFree, Deadline: clock.Never}
