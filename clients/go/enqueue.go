@@ -3,8 +3,6 @@ package conclave
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"time"
 
@@ -61,22 +59,6 @@ func (s Store) Enqueue(ctx context.Context, queue string, task NewTask, options 
 	return results[0], nil
 }
 
-// randomStem begins with the time, in steps of 67 ms that repeat after 73 minutes. The tasks of one moment are then neighbours
-// among the servers' keys, which saves cache misses there. The nine random bytes that follow make the name unique.
-func randomStem() (stem [11]byte) {
-	fillRandomly(stem[:])
-	binary.BigEndian.PutUint16(stem[:], uint16(time.Now().UnixNano()>>26))
-	return stem
-}
-
-// randomName ends with the task's place in its call, so that the tasks start in that order.
-func randomName(prefix string, stem [11]byte, place int) string {
-	var letters [2 * (len(stem) + 1)]byte
-	hex.Encode(letters[:], stem[:])
-	hex.Encode(letters[2*len(stem):], []byte{byte(place)})
-	return prefix + string(letters[:])
-}
-
 // EnqueueMany adds up to 128 tasks with 1 MiB of values, all or none. Those without names start in the given order.
 func (s Store) EnqueueMany(ctx context.Context, queue string, tasks []NewTask, given ...EnqueueOption) ([]Enqueued, error) {
 	var options enqueueOptions
@@ -90,10 +72,10 @@ func (s Store) EnqueueMany(ctx context.Context, queue string, tasks []NewTask, g
 		return nil, noClient()
 	}
 	injected := s.client.hook.headers(ctx)
-	results, listed, stem := make([]Enqueued, len(tasks)), make([]wire.NewTask, len(tasks)), randomStem()
+	results, listed, firstCount := make([]Enqueued, len(tasks)), make([]wire.NewTask, len(tasks)), takeCounts(uint32(len(tasks)))
 	for i, task := range tasks {
 		if task.Name == "" {
-			task.Name = randomName(task.Prefix, stem, i)
+			task.Name = randomName(task.Prefix, firstCount+uint32(i))
 		}
 		results[i] = Enqueued{task.Name, Added}
 		// An enqueue with an unknown outcome goes on after this call has returned.

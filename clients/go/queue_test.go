@@ -88,7 +88,7 @@ func TestRandomNamesOfOneMomentAreNeighbours(t *testing.T) {
 		before := uint16(time.Now().UnixNano() >> 26)
 		name := must(client.Enqueue(ctx, nameOf(t), conclave.NewTask{})).Name
 		after := uint16(time.Now().UnixNano() >> 26)
-		equal(t, len(name), 24)
+		equal(t, len(name), 26)
 		equal(t, uint16(must(strconv.ParseUint(name[:4], 16, 16)))-before <= after-before, true)
 		names[name[4:]] = true
 	}
