@@ -43,6 +43,7 @@ type session struct {
 	changed         chan struct{}
 	isGathering     bool
 	couldWork       bool
+	leader          string // the endpoint to which the session moves once its core is ready
 	timer           *time.Timer
 	timerAt         clock.Instant
 	// The calls in flight belong to this context. Once it has ended, their responses must not reach the core.
@@ -356,6 +357,10 @@ func (s *session) advance() {
 		s.beginToClose()
 		now = clock.Now()
 	}
+	if s.core.IsReadyToMove(now) {
+		s.moveToLeader()
+		now = clock.Now()
+	}
 	requests := s.core.TakeRequests(now)
 	for _, request := range requests {
 		if request.Kind == "attach" && s.core.HasEnded() {
@@ -414,6 +419,8 @@ func (s *session) dispatch(event core.Event) {
 		if s.onItems != nil {
 			s.onItems(event)
 		}
+	case core.Busy:
+		s.lookForLeader()
 	case core.ClaimLost:
 		if grant := s.grants[event.Operation]; grant != nil {
 			grant.lose(event.Reason, withNote(cmp.Or(lossMessages[event.Reason], "its key was deleted"), event.Note))

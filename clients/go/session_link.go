@@ -32,7 +32,8 @@ type link interface {
 // openLink sends the request to attach, on the stream if that works at the server.
 func (e *exchange) openLink() (link, error) {
 	cluster := e.session.cluster
-	e.Body.(*wire.AttachSession).Secret = e.identity.Secret
+	attach := e.Body.(*wire.AttachSession)
+	attach.Secret, attach.CanMove = e.identity.Secret, len(cluster.Endpoints) > 1
 	// The probe is a renewal that the session does not count, because it has yet to hear what it has lost.
 	probe := e.call(transport.Encode(wire.Fields{"identity": e.probeIdentity()}))
 	probe.Path = paths["keep_alive"]

@@ -110,7 +110,7 @@ func (op *Operation) isRetriedAfter(reason string) bool {
 	return reasons.IsTransient(reason) || op.GivesBack() && !reasons.IsNothingToGiveBack(reason)
 }
 
-// An Event is Ended, ClaimLost, ReleaseWanted or ItemsUpdated.
+// An Event is Ended, ClaimLost, ReleaseWanted, ItemsUpdated or Busy.
 type Event any
 
 // Ended comes once for each operation. For a claim, Done means that it is granted.

@@ -35,7 +35,8 @@ type Operations struct {
 	unanswered   []*Operation // by sequence number
 
 	gatheredEnqueues, gatheredDones gathering
-	mayMergeDone                    bool // by the latest attach
+	mayMergeDone                    bool          // by the latest attach
+	pausedUntil                     clock.Instant // Unless it is zero, no operation gets a number, because the session is about to move.
 
 	// A session can have one claim on a name. The first operation of each list has it, and the others are blocked.
 	claims map[Name][]*Operation
@@ -208,7 +209,7 @@ func (o *Operations) takeDue(now clock.Instant) []Request {
 		o.lineUp(takeFirst(&o.refused))
 	}
 	o.lineUpGathered()
-	for len(o.givingBack)+len(o.unnumbered) > 0 && !o.isWindowFull() {
+	for len(o.givingBack)+len(o.unnumbered) > 0 && o.pausedUntil == 0 && !o.isWindowFull() {
 		line := &o.givingBack
 		if len(*line) == 0 {
 			line = &o.unnumbered
@@ -250,6 +251,7 @@ func (o *Operations) Repeat(sequence uint64) {
 }
 
 func (o *Operations) onDetached() {
+	o.pausedUntil = 0
 	for _, op := range o.unanswered {
 		op.Stage, op.early = Ready, nil
 	}
@@ -369,9 +371,9 @@ func (o *Operations) nextWaitEnd() clock.Instant {
 }
 
 func (o *Operations) nextRetry() clock.Instant {
-	next := clock.Never
+	next := cmp.Or(o.pausedUntil, clock.Never)
 	if len(o.refused) > 0 {
-		next = o.refused[0].retryAt
+		next = min(next, o.refused[0].retryAt)
 	}
 	for _, op := range o.unanswered {
 		if op.Stage == Ready {

@@ -47,6 +47,7 @@ type Session struct {
 	openSentAt   clock.Instant
 	attachAt     clock.Instant
 	renewAt      clock.Instant
+	nextMoveAt   clock.Instant
 	place        wire.Place
 	partialItems wire.Items
 }
@@ -91,6 +92,9 @@ func (s *Session) TakeRequests(now clock.Instant) []Request {
 	case s.isClosing:
 		s.isCloseSent = true
 		return []Request{{Kind: "close"}}
+	}
+	if !s.isPaused(now) {
+		s.pausedUntil = 0
 	}
 	requests := s.takeDue(now)
 	if s.renewAt <= now {
@@ -189,6 +193,8 @@ func (s *Session) OnEvent(now clock.Instant, event *wire.SessionResponse) {
 		s.end(Expired, "SESSION_EXPIRED", "the session has ended", true)
 	case event.Items != nil:
 		s.onItems(*event.Items, int64(event.Place.Revision))
+	case event.Busy != nil:
+		s.onBusy(now)
 	default:
 		s.onNotification(event)
 	}

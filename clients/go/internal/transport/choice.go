@@ -69,7 +69,8 @@ type identity struct {
 	Voters     int    `json:"voters"`
 	VoterID    string `json:"voter_id"`
 	// ReplacedLeaderID is the former leader that has been silent since the server learned of the new one.
-	ReplacedLeaderID string `json:"replaced_leader_id"`
+	ReplacedLeaderID  string `json:"replaced_leader_id"`
+	TakesBusySessions bool   `json:"takes_busy_sessions"`
 }
 
 func (i identity) cluster() ClusterName {

@@ -102,6 +102,14 @@ func (f *Failover) Advance() {
 	}
 }
 
+// MoveToGiven moves to one of the given endpoints, and holds nothing against the current server.
+func (f *Failover) MoveToGiven(endpoint string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.turnTo(slices.Index(f.order, endpoint))
+	f.moveTo(&Server{Endpoint: endpoint, cluster: f.cluster})
+}
+
 func (f *Failover) moveTo(server *Server) {
 	f.server.close()
 	f.server, server.isClosed = server, f.isClosed

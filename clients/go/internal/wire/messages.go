@@ -926,7 +926,9 @@ func (m *TasksEnded) read(r reader) {
 		case 1:
 			m.Revision = Int(r.number())
 		case 2:
-			r.numbers(func(n uint64) { m.Results = append(m.Results, nameOf(n, "TASK_DONE", "TASK_RUNS_AGAIN", "TASK_NOT_OWNED")) })
+			r.numbers(func(n uint64) {
+				m.Results = append(m.Results, nameOf(n, "TASK_DONE", "TASK_RUNS_AGAIN", "TASK_NOT_OWNED"))
+			})
 		}
 	}
 }
