@@ -83,16 +83,16 @@ func TestAPurgeKeepsWhatIsDoneUnlessToldToForget(t *testing.T) {
 }
 
 func TestRandomNamesOfOneMomentAreNeighbours(t *testing.T) {
-	client, names := connect(t), map[string]bool{}
-	for range 20 {
-		before := uint16(time.Now().UnixNano() >> 26)
-		name := must(client.Enqueue(ctx, nameOf(t), conclave.NewTask{})).Name
-		after := uint16(time.Now().UnixNano() >> 26)
-		equal(t, len(name), 26)
-		equal(t, uint16(must(strconv.ParseUint(name[:4], 16, 16)))-before <= after-before, true)
-		names[name[4:]] = true
+	client := connect(t)
+	all := must(client.EnqueueMany(ctx, nameOf(t), make([]conclave.NewTask, 20)))
+	all = append(all, must(client.Enqueue(ctx, nameOf(t), conclave.NewTask{})))
+	randomParts := map[string]bool{}
+	for _, task := range all {
+		// Tests that run in parallel take counts too.
+		equal(t, uint32(must(strconv.ParseUint(task.Name[:8], 16, 32))-must(strconv.ParseUint(all[0].Name[:8], 16, 32))) < 1<<20, true)
+		randomParts[task.Name[8:]] = true
 	}
-	equal(t, len(names), 20)
+	equal(t, len(randomParts), len(all))
 }
 
 func TestAQueueSaysWhyItsTasksWait(t *testing.T) {
