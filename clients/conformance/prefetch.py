@@ -8,7 +8,7 @@ from harness.calls import encoded, metrics
 
 
 class Prefetch(ForSomeLanguages):
-    LANGUAGES = ("Go", "Java", "Python threads", "Python asyncio")
+    LANGUAGES = ("Go", "Java", "Python threads", "Python asyncio", "Node")
 
     def setUp(self):
         super().setUp()

@@ -27,6 +27,7 @@ from schedules import Schedules
 from sickness import Sickness
 from streams import Path, Streams
 from surroundings import Names, Proxies
+from throughput import Throughput
 from tls import Tls
 from zones import SlowServer, Zones
 
@@ -34,7 +35,7 @@ from harness import SKIPPED, suite
 
 __all__ = ["Addresses", "Causes", "Choice", "CutOffServer", "Faults", "Headers", "Histories", "Judge", "Keys", "Limits", "Links", "Logins",
            "LongLinks", "Names", "Obstacles", "Operators", "Outages", "Path", "Prefetch", "Primitives", "Proxies", "Refusals", "Results",
-           "Schedules", "Settings", "Sickness", "SlowServer", "Streams", "Tls", "Upgrade", "Watches", "Zones"]
+           "Schedules", "Settings", "Sickness", "SlowServer", "Streams", "Throughput", "Tls", "Upgrade", "Watches", "Zones"]
 
 
 def main():
@@ -50,7 +51,7 @@ def main():
         sys.exit(SKIPPED)
     Sickness.leave_out_what_the_language_cannot_have()
     Logins.leave_out_what_does_not_apply()
-    for scenario in LongLinks, Outages, Path, Prefetch, Proxies, Refusals, Streams:
+    for scenario in LongLinks, Outages, Path, Prefetch, Proxies, Refusals, Streams, Throughput:
         scenario.leave_out_unless_it_applies()
     suite.main(parser)
 
