@@ -3,6 +3,7 @@ import collections
 import functools
 import itertools
 import json
+import operator
 import re
 import shlex
 import shutil
@@ -152,8 +153,9 @@ class Scenario(unittest.TestCase):
             self.assertLessEqual(driver.fallbacks(), int(self.MAY_FALL_BACK or suite.OPTIONS.only_http1), driver.lines[:10])
         holds = [hold for driver in self.drivers for hold in driver.events("ended")]
         self.assertEqual(len(holds), sum(len(driver.events("granted")) for driver in self.drivers))
-        for name in {hold["name"] for hold in holds}:
-            self.assertEqual(violations([hold for hold in holds if hold["name"] == name], self.at_once), [])
+        name_of = operator.itemgetter("name")
+        for _, holds_of_name in itertools.groupby(sorted(holds, key=name_of), name_of):
+            self.assertEqual(violations(holds_of_name, self.at_once), [])
         wait_until("no session is left", lambda: not self.ask("session/list"))
 
     def finish(self, driver):

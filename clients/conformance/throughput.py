@@ -167,7 +167,6 @@ class Throughput(ForSomeLanguages):
                 if call(server, "/v1/session/describe", session=each["session"]).get("address")}
 
     def keep_busy_until(self, what, condition, drivers):
-        """Each driver enqueues, and so the one that works is busy on that session too."""
         def is_reached():
             rounds = [len(driver.events("many")) for driver in drivers]
             for driver in drivers:
@@ -178,7 +177,7 @@ class Throughput(ForSomeLanguages):
                 self.assertEqual(driver.expect("many", before + 1)["granted"], 100)
             return condition()
 
-        wait_until(what, is_reached, pause=0.02)
+        wait_until(what, is_reached)
 
     def test_only_a_busy_session_that_was_given_the_leader_moves_there(self):
         self.own_cluster(3)
@@ -188,28 +187,32 @@ class Throughput(ForSomeLanguages):
         way = self.enterContext(Proxy([leader]))
         way.refuse()
         held = self.add("hold", 1)[0]
-        mover = self.worker(f"{home.endpoint},{way.endpoint}", at_once=3)
+        mover = self.driver(endpoints=f"{home.endpoint},{way.endpoint}")
         mover.lock(name="mover")
-        mover.expect("granted", 2)
+        mover.expect("granted")
         moving = self.sessions_at(home)
+        # The worker's own session moves too unless the machine is slow, where its merged completions are few operations.
+        mover.do("work", at_once=10)
+        mover.expect("granted", 2)
+        may_move = self.sessions_at(home)
         quiet, stranger = (self.driver(endpoints=f"{home.endpoint},{second.endpoint}") for second in (way, other))
         for name, driver in ("quiet", quiet), ("stranger", stranger):
             driver.lock(name=name)
             driver.expect("granted")
-        places = [self.sessions_at(server) - moving for server in (home, other)]
+        places = [self.sessions_at(server) - may_move for server in (home, other)]
         logged = [line for driver in self.drivers for line in driver.lines if not line.startswith("{")]
         way.heal()
 
         wait_until("the leader takes sessions", lambda: call(leader, "/v1/endpoint/identify").get("takes_busy_sessions"))
-        self.keep_busy_until("the busy sessions are at the leader", lambda: self.sessions_at(leader) == moving, [stranger, mover])
+        self.keep_busy_until("the busy session is at the leader", lambda: self.sessions_at(leader) >= moving, [stranger, mover])
         moved_at = time.monotonic()
-        self.assertEqual([self.sessions_at(server) for server in (home, other)], places)
+        self.assertEqual([self.sessions_at(server) - may_move for server in (home, other)], places)
 
         successor_id = call(home, "/v3/maintenance/status")["header"]["member_id"]
         call(leader, "/v3/maintenance/transfer-leadership", targetID=successor_id)
         time.sleep(moved_at + MOVE_INTERVAL - time.monotonic())
-        self.assertEqual(self.sessions_at(leader), moving)
-        self.keep_busy_until("they have followed the leadership", lambda: self.sessions_at(home) >= moving, [mover])
+        self.assertLessEqual(moving, self.sessions_at(leader))
+        self.keep_busy_until("it has followed the leadership", lambda: self.sessions_at(home) >= moving, [mover])
 
         self.assertLessEqual({"mover", f"queue/{held}"}, mover.holding())
         self.assertEqual([line for driver in self.drivers for line in driver.lines if not line.startswith("{")], logged)
