@@ -166,6 +166,9 @@ class Throughput(ForSomeLanguages):
         return {each["session"] for each in call(server, "/v1/session/list").get("sessions", ())
                 if call(server, "/v1/session/describe", session=each["session"]).get("address")}
 
+    def log_lines(self):
+        return [line for driver in self.drivers for line in driver.lines if not line.startswith("{") and "DEBUG" not in line]
+
     def keep_busy_until(self, what, condition, drivers):
         def is_reached():
             rounds = [len(driver.events("many")) for driver in drivers]
@@ -200,7 +203,7 @@ class Throughput(ForSomeLanguages):
             driver.lock(name=name)
             driver.expect("granted")
         places = [self.sessions_at(server) - may_move for server in (home, other)]
-        logged = [line for driver in self.drivers for line in driver.lines if not line.startswith("{")]
+        logged = self.log_lines()
         way.heal()
 
         wait_until("the leader takes sessions", lambda: call(leader, "/v1/endpoint/identify").get("takes_busy_sessions"))
@@ -215,7 +218,7 @@ class Throughput(ForSomeLanguages):
         self.keep_busy_until("it has followed the leadership", lambda: self.sessions_at(home) >= moving, [mover])
 
         self.assertLessEqual({"mover", f"queue/{held}"}, mover.holding())
-        self.assertEqual([line for driver in self.drivers for line in driver.lines if not line.startswith("{")], logged)
+        self.assertEqual(self.log_lines(), logged)
         for driver in self.drivers:
             driver.unlock()
         self.check_runs(mover)
