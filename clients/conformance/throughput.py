@@ -170,14 +170,19 @@ class Throughput(ForSomeLanguages):
         return [line for driver in self.drivers for line in driver.lines if not line.startswith("{") and "DEBUG" not in line]
 
     def keep_busy_until(self, what, condition, drivers):
+        def locks_taken(driver):
+            return sum(hold["name"].startswith("busy-") for hold in driver.events("ended"))
+
+        locks_due = {driver: locks_taken(driver) for driver in drivers}
+
         def is_reached():
-            rounds = [len(driver.events("many")) for driver in drivers]
+            self.add("done", 10)
+            for number, driver in enumerate(drivers):
+                for name in range(10):
+                    driver.lock(name=f"busy-{number}-{name}", times=20)
+                locks_due[driver] += 200
             for driver in drivers:
-                prefix = f"{TASK}{next(self.numbers)}-"
-                driver.do("enqueue", task=prefix, value="done", many=100)
-                self.runs_due.update(f"{prefix}{number}" for number in range(100))
-            for driver, before in zip(drivers, rounds, strict=True):
-                self.assertEqual(driver.expect("many", before + 1)["granted"], 100)
+                wait_until("the locks were taken", lambda driver=driver: locks_taken(driver) >= locks_due[driver])
             return condition()
 
         wait_until(what, is_reached)
@@ -194,7 +199,7 @@ class Throughput(ForSomeLanguages):
         mover.lock(name="mover")
         mover.expect("granted")
         moving = self.sessions_at(home)
-        # The worker's own session moves too unless the machine is slow, where its merged completions are few operations.
+        # The worker has a session of its own, with too few operations to be sure that it counts as busy.
         mover.do("work", at_once=10)
         mover.expect("granted", 2)
         may_move = self.sessions_at(home)
