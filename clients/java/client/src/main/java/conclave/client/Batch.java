@@ -20,7 +20,7 @@ import java.util.stream.IntStream;
 
 /** Builds a call that enqueues up to 128 tasks with 1 MiB of values, all or none. It is not thread-safe. */
 public final class Batch {
-  private static final AtomicLong CALLS = new AtomicLong();
+  private static final AtomicLong CALLS = new AtomicLong(Integer.toUnsignedLong(ThisProcess.RANDOM.nextInt()));
 
   private final Engine engine;
   private final String queue;
@@ -80,13 +80,15 @@ public final class Batch {
           "one call enqueues at most " + Limits.TASKS_PER_ENQUEUE_MAX + " tasks with 1 MiB of values, not "
               + tasks.size() + " with " + size + " bytes");
     }
-    // The tasks of one operation start in the order of their names, and several calls can share one. So a name begins with a count.
+    // The tasks of one operation start in the order of their names, and several calls can share one. So a name begins with a count,
+    // which also makes the tasks of one moment neighbours among the servers' keys.
     long call = CALLS.getAndIncrement();
-    String stem = HexFormat.of().toHexDigits((short) call) + HexFormat.of().formatHex(ThisProcess.randomBytes(9));
+    String stem = HexFormat.of().toHexDigits((int) call) + HexFormat.of().formatHex(ThisProcess.randomBytes(9));
     List<Message> listed = new ArrayList<>();
     Map<String, String> injected = engine.headerHook.call();
     for (NewTask task : tasks) {
-      String name = task.isNamed ? task.name : task.name + stem + HexFormat.of().toHexDigits((byte) listed.size());
+      String place = tasks.size() == 1 ? "" : HexFormat.of().toHexDigits((byte) listed.size());
+      String name = task.isNamed ? task.name : task.name + stem + place;
       Message fields = Message.of("task", name, "payload", task.value.toArray(), "delay_ms", task.delayMillis);
       Map<String, String> headers = engine.headerHook.merge(injected, task.headers);
       listed.add(headers.isEmpty() ? fields : fields.set("headers", Headers.toWire(headers)));
@@ -94,7 +96,7 @@ public final class Batch {
     Grant grant = guard;
     if (listed.size() == 1 && !tasks.get(0).isNamed && grant == null && !listed.get(0).has("headers")) {
       Message body = listed.get(0).set("queue", queue);
-      String series = tasks.get(0).name + " " + (call >>> Short.SIZE);
+      String series = tasks.get(0).name + " " + (call >>> Integer.SIZE);
       return new Enqueueing(all -> all.submitMergeable(body, series), listed, null);
     }
     Message body = Message.of("queue", queue, "tasks", listed, "if_absent", ifAbsent, "unique_for_ms", uniqueForMillis,

@@ -88,7 +88,7 @@ final class Session {
     return result;
   }
 
-  /** Like start(), but leaves the sending to the thread that must be woken for it anyway. Enqueues that come meanwhile are merged. */
+  /** Like start(), but leaves the sending to the thread that must be woken for it anyway. What comes meanwhile may be merged. */
   CompletableFuture<Ended> startSoon(Operation operation) {
     if (!core.isAttached() || core.hasEnded()) {
       return start(operation);
@@ -354,6 +354,9 @@ final class Session {
       closeCore();
       moment = now();
     }
+    if (core.isReadyToMove()) {
+      link.move(moment);
+    }
     for (Request request : core.takeRequests(moment)) {
       // An attach needs a login, which may be refused. The call that closes needs neither.
       link.send(core.hasEnded() && request.kind().equals("attach") ? Request.close() : request);
@@ -430,6 +433,8 @@ final class Session {
       results.remove(ended.operation()).complete(ended);
     } else if (event instanceof Event.ItemsUpdated update) {
       onItems.accept(this, update);
+    } else if (event instanceof Event.Busy) {
+      link.lookForLeader();
     } else if (event instanceof Event.ClaimLost lost) {
       String why = switch (lost.reason()) {
         case "FORCED" -> "it was released by force";

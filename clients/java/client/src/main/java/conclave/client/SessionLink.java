@@ -11,6 +11,7 @@ import conclave.client.runtime.Clock;
 import conclave.client.runtime.Timer;
 import conclave.client.transport.Attempt;
 import conclave.client.transport.Duplex;
+import conclave.client.transport.Endpoint;
 import conclave.client.transport.Failover;
 import conclave.client.transport.NoAnswer;
 import conclave.client.transport.StreamDialer;
@@ -44,6 +45,9 @@ final class SessionLink {
   private final Set<Call> calls = new HashSet<>();
   /** The latest one. */
   private Attachment attachment;
+
+  /** Where the session goes once it is ready to move. */
+  private Endpoint leader;
 
   private double heardAt = Double.NEGATIVE_INFINITY;
   private double silenceMin = SILENCE_MIN;
@@ -93,6 +97,24 @@ final class SessionLink {
   void reconnect() {
     abandonCalls();
     core.attach(now());
+  }
+
+  /** The session works on meanwhile, and stays where it is if no other server takes it. */
+  void lookForLeader() {
+    Failover.Target current = failover.target();
+    engine.cluster.findServerForBusySession(current.endpoint(), found -> engine.monitor.run(() -> {
+      // After a failover the answer is old, and may name the very server that has failed.
+      if (failover.target().equals(current)) {
+        leader = found;
+        change.accept(() -> core.prepareToMove(now()));
+      }
+    }));
+  }
+
+  void move(double moment) {
+    abandonCalls();
+    failover.turnTo(leader);
+    core.attach(moment);
   }
 
   /** A caller's time may be up before that of an attempt. If the server has been silent meanwhile, the next caller gets another one. */
@@ -232,7 +254,8 @@ final class SessionLink {
     private Message body() {
       return switch (request.kind()) {
         case "open" -> request.body().with(Message.of("session", id, "secret", secret, "description", ThisProcess.DESCRIPTION));
-        case "attach" -> Message.of("session", id, "attach", request.body().with(Message.of("secret", secret)));
+        case "attach" -> Message.of("session", id, "attach",
+            request.body().with(Message.of("secret", secret, "can_move", engine.settings.endpoints().size() > 1)));
         case "keep_alive" -> Message.of("identity", identity());
         case "close" -> identity();
         case "acquire", "campaign" -> Message.of("identity", identity(), request.kind(), request.body(), "answer_when_claimed", true);

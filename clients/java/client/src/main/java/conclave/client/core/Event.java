@@ -21,6 +21,9 @@ public sealed interface Event {
   /** Somebody asks the holder to release its claim. */
   record ReleaseWanted(Operation operation, String note) implements Event {}
 
+  /** The session would be faster at the leader, and may look for it. */
+  record Busy() implements Event {}
+
   /** The session's items or tasks have changed. */
   record ItemsUpdated(Message items, long revision) implements Event {}
 }

@@ -1,6 +1,10 @@
 package conclave.client.core;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import conclave.client.core.Event.Ended;
 import conclave.client.core.Operation.Stage;
+import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -9,36 +13,57 @@ import java.util.List;
 import java.util.Queue;
 
 /**
- * Lets enqueues that are ready together share one operation, and so one entry of the log. Each of these parts keeps its own outcome: after
- * a refusal they go singly, but never while an attempt is in doubt, which could add their tasks twice.
+ * Lets enqueues, or completions, that are ready together share one operation, and so one entry of the log. No timer is involved. Each of
+ * these parts keeps its own outcome: after a refusal they go singly, but never while an attempt is in doubt, which could apply them twice.
  */
 final class Merging {
-  /** While this many are under way, further enqueues gather until one is answered. No timer is involved. */
-  private static final int UNDER_WAY_MAX = 4;
-  /** A server takes a command of 16 KiB for a bulk write, which waits behind others. This also keeps it below 128 tasks. */
-  private static final int BYTES_MAX = 15 << 10;
-  private static final int TASK_OVERHEAD_BYTES = 128;
+  private static final int PART_OVERHEAD_BYTES = 128;
 
+  /**
+   * What differs between the two kinds.
+   *
+   * @param keysPerPart how often the server's command has the key of each task
+   * @param underWayMax while this many are under way, further ones gather until one is answered
+   */
+  private record Rule(String kind, String valueField, int keysPerPart, int partsMax, int underWayMax) {}
+
+  private final Rule rule;
   /** The operations that wait for a number. */
   private final Queue<Operation> line;
   private final List<Operation> gathered = new ArrayList<>();
   private int gatheredBytes;
+  private boolean isAllowed;
 
-  Merging(Queue<Operation> line) {
+  private Merging(Rule rule, Queue<Operation> line, boolean isAllowed) {
+    this.rule = rule;
     this.line = line;
+    this.isAllowed = isAllowed;
   }
 
-  /** Returns null if the task is too large to be merged. */
-  Operation gather(Message task, String series) {
-    // The command has the task's key in a guard and in a put. The payload is in base64 here.
-    int size = task.text("payload").length() / 4 * 3 + 2 * (task.text("queue").length() + task.text("task").length()) + TASK_OVERHEAD_BYTES;
-    if (size > BYTES_MAX / 2) {
+  static Merging ofEnqueues(Queue<Operation> line) {
+    return new Merging(new Rule("enqueue", "payload", 2, Limits.TASKS_PER_ENQUEUE_MAX, Limits.MERGED_ENQUEUES_UNDER_WAY), line, true);
+  }
+
+  static Merging ofCompletions(Queue<Operation> line) {
+    return new Merging(new Rule("done", "result", 5, Limits.MERGED_DONES_MAX, Limits.MERGED_DONES_UNDER_WAY), line, false);
+  }
+
+  void allow(boolean isAllowed) {
+    this.isAllowed = isAllowed;
+  }
+
+  /** Returns null if it must go alone. */
+  Operation gather(Message body, String series) {
+    int keyBytes = queueOf(body).getBytes(UTF_8).length + body.text("task").getBytes(UTF_8).length;
+    // The value is in base64 here.
+    int size = body.text(rule.valueField()).length() / 4 * 3 + rule.keysPerPart() * keyBytes + PART_OVERHEAD_BYTES;
+    if (!isAllowed || size > Limits.MERGED_BYTES_MAX / 2) {
       return null;
     }
-    if (gatheredBytes + size > BYTES_MAX) {
+    if (gatheredBytes + size > Limits.MERGED_BYTES_MAX) {
       lineUp();
     }
-    Operation operation = new Operation("enqueue", task);
+    Operation operation = new Operation(rule.kind(), body);
     operation.mergedBytes = size;
     operation.series = series;
     gathered.add(operation);
@@ -50,27 +75,34 @@ final class Merging {
     return gathered.isEmpty();
   }
 
-  void lineUpIfFewAre(Collection<Operation> underWay) {
-    if (!gathered.isEmpty() && underWay.stream().filter(operation -> operation.mergedBytes > 0).count() < UNDER_WAY_MAX) {
+  void lineUpIfFewAreUnderWay(double now, Collection<Operation> unanswered) {
+    if (gathered.isEmpty()) {
+      return;
+    }
+    long underWay = unanswered.stream()
+        .filter(each -> each.mergedBytes > 0 && each.kind.startsWith(rule.kind()) && each.retryAt <= now).count();
+    if (underWay < rule.underWayMax()) {
       lineUp();
     }
   }
 
   void lineUp() {
-    gathered.sort(Comparator.comparing(Merging::queueOf));
+    gathered.sort(Comparator.comparing(operation -> queueOf(operation.body)));
     line.addAll(gathered);
     gathered.clear();
     gatheredBytes = 0;
   }
 
-  /** Returns the operation, or one that also has the enqueues behind it. They are merged only now, so that each could be abandoned. */
-  Operation withFollowers(Operation first) {
+  /** Takes the first operation of the line, merged with those behind it. They are merged only now, so that each could be abandoned. */
+  Operation takeNext() {
+    Operation first = line.remove();
     int size = first.mergedBytes;
-    if (size == 0) {
+    if (size == 0 || first.stage != Stage.READY || !isAllowed) {
       return first;
     }
     List<Operation> parts = new ArrayList<>(List.of(first));
-    for (Operation next; (next = line.peek()) != null && goesWith(first, next) && size + next.mergedBytes <= BYTES_MAX; line.remove()) {
+    while (parts.size() < rule.partsMax() && goesWith(first, line.peek()) && size + line.peek().mergedBytes <= Limits.MERGED_BYTES_MAX) {
+      Operation next = line.remove();
       if (next.stage == Stage.READY) {
         parts.add(next);
         size += next.mergedBytes;
@@ -79,23 +111,39 @@ final class Merging {
     if (parts.size() == 1) {
       return first;
     }
-    List<Message> tasks = new ArrayList<>();
+    List<Message> tasks = parts.stream().map(part -> part.body.without("queue")).toList();
+    Operation merged = new Operation(rule.kind() + "_many", Message.of("queue", queueOf(first.body), "tasks", tasks));
+    merged.parts = parts;
+    merged.mergedBytes = size;
     for (Operation part : parts) {
       part.stage = Stage.SENT;
-      tasks.add(Message.of("task", part.body.text("task"), "payload", part.body.text("payload"), "delay_ms", part.body.number("delay_ms")));
+      part.whole = merged;
     }
-    Operation merged = new Operation("enqueue_many", Message.of("queue", queueOf(first), "tasks", tasks));
-    merged.parts = parts;
-    parts.forEach(part -> part.whole = merged);
-    merged.mergedBytes = size;
     return merged;
   }
 
-  private static boolean goesWith(Operation first, Operation next) {
-    return next.mergedBytes > 0 && queueOf(next).equals(queueOf(first)) && next.series.equals(first.series);
+  /** Returns how each part has ended, as if it had been an operation of its own. */
+  static List<Ended> endsOfParts(Ended whole) {
+    List<String> results = whole.answer().list("results", String.class);
+    List<Ended> ends = new ArrayList<>();
+    for (Operation part : whole.operation().parts) {
+      String result = ends.size() < results.size() ? results.get(ends.size()) : "";
+      Message answer = Message.of("revision", whole.answer().number("revision"));
+      ends.add(switch (result) {
+        case "TASK_NOT_OWNED" -> new Ended(part, Outcome.REJECTED, "NOT_OWNER", "the session does not have the task under that token");
+        case "TASK_RUNS_AGAIN" -> new Ended(part, Outcome.DONE, "", "", answer.set("again", true));
+        case "TASK_DONE", "" -> new Ended(part, whole.outcome(), whole.reason(), whole.message(), answer);
+        default -> new Ended(part, Outcome.DONE, "", "", answer.set("results", List.of(result)));
+      });
+    }
+    return ends;
   }
 
-  private static String queueOf(Operation enqueue) {
-    return enqueue.body.text("queue");
+  private static boolean goesWith(Operation first, Operation next) {
+    return next != null && next.mergedBytes > 0 && queueOf(next.body).equals(queueOf(first.body)) && next.series.equals(first.series);
+  }
+
+  private static String queueOf(Message body) {
+    return body.text("queue");
   }
 }

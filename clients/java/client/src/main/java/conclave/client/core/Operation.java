@@ -37,12 +37,12 @@ public final class Operation {
   boolean isReported;
   /** For a release or cancel, this is the claim that it withdraws. */
   Operation target;
-  /** What it adds to a merged enqueue, or zero if it goes alone. */
+  /** What it adds to a merged operation, or zero if it goes alone. */
   int mergedBytes;
   String series;
-  /** This is null except for a merged enqueue. */
+  /** This is null except for a merged operation. */
   List<Operation> parts;
-  /** The merged enqueue that it is a part of, or null. */
+  /** The merged operation that it is a part of, or null. */
   Operation whole;
 
   // The remaining fields belong to operations that make a claim.

@@ -11,7 +11,6 @@ import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.Deque;
 import java.util.HashMap;
-import java.util.Iterator;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -41,10 +40,10 @@ public final class Operations {
    * there is nothing to give back.
    */
   static final Set<String> GIVING_BACK =
-      Set.of("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed", "postpone");
+      Set.of("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "done_many", "failed", "postpone");
 
   /** The answers on the stream, apart from those to claims, whose content a caller needs. */
-  private static final List<String> RESULTS = List.of("released", "task_ended", "enqueued", "given_back");
+  private static final List<String> RESULTS = List.of("released", "task_ended", "tasks_ended", "enqueued", "given_back");
 
   record Deadline(double at, long order, Operation operation) {}
 
@@ -54,7 +53,8 @@ public final class Operations {
   // These wait for a number, and those that give something back go first.
   private final Queue<Operation> givingBack = new ArrayDeque<>();
   private final Queue<Operation> unnumbered = new ArrayDeque<>();
-  private final Merging merging = new Merging(unnumbered);
+  private final Merging completions = Merging.ofCompletions(givingBack);
+  private final Merging enqueues = Merging.ofEnqueues(unnumbered);
   /** These have given up their numbers. */
   private final NavigableSet<Deadline> refused = new TreeSet<>(BY_TIME);
 
@@ -79,12 +79,16 @@ public final class Operations {
   // ---- Starting and withdrawing ----
 
   public Operation submit(String kind, Message body) {
+    Operation gathered = kind.equals("done") && !hasEnded ? completions.gather(body, "") : null;
+    if (gathered != null) {
+      return gathered;
+    }
     Operation operation = new Operation(kind, body);
     if (hasEnded) {
       finish(operation, Outcome.LOST, "SESSION_EXPIRED", "");
     } else {
       if (kind.startsWith("enqueue")) {
-        merging.lineUp(); // The tasks of a caller that does not wait for each stay in order.
+        enqueues.lineUp(); // The tasks of a caller that does not wait for each stay in order.
       }
       lineUp(operation);
     }
@@ -96,7 +100,7 @@ public final class Operations {
    * because the tasks of one operation start in the order of their names.
    */
   public Operation submitMergeable(Message task, String series) {
-    Operation operation = hasEnded ? null : merging.gather(task, series);
+    Operation operation = hasEnded ? null : enqueues.gather(task, series);
     return operation != null ? operation : submit("enqueue", task);
   }
 
@@ -190,7 +194,7 @@ public final class Operations {
     Stream<Operation> pending =
         Stream.of(unnumbered.stream(), refused.stream().map(Deadline::operation), unanswered.values().stream()).flatMap(each -> each);
     return !claims.isEmpty() && claims.values().stream().allMatch(line -> line.getLast().stage == Stage.WITHDRAWING)
-        && merging.isEmpty() && pending.allMatch(each -> GIVING_BACK.contains(each.kind));
+        && enqueues.isEmpty() && pending.allMatch(each -> GIVING_BACK.contains(each.kind));
   }
 
   /** Notes a renewal, and returns whether renewals have overtaken one unanswered release for a whole TTL. */
@@ -228,20 +232,15 @@ public final class Operations {
     (setsCapacity || GIVING_BACK.contains(operation.kind) ? givingBack : unnumbered).add(operation);
   }
 
-  List<Request> takeRequests(double now) {
+  /** While new operations are held back, only those that have a number are sent. */
+  List<Request> takeRequests(double now, boolean holdsBack) {
     while (!refused.isEmpty() && refused.first().at() <= now) {
       Operation rested = refused.pollFirst().operation();
       rested.rest = null;
       lineUp(rested);
     }
-    merging.lineUpIfFewAre(unanswered.values());
-    while (!(givingBack.isEmpty() && unnumbered.isEmpty()) && !isWindowFull()) {
-      Operation operation = (givingBack.isEmpty() ? unnumbered : givingBack).remove();
-      if (operation.stage == Stage.READY) {
-        operation = merging.withFollowers(operation);
-        operation.sequence = ++lastSequence;
-        unanswered.put(operation.sequence, operation);
-      }
+    if (!holdsBack) {
+      handOutNumbers(now);
     }
     List<Request> due = new ArrayList<>();
     for (Operation operation : unanswered.values()) {
@@ -252,6 +251,26 @@ public final class Operations {
       }
     }
     return due;
+  }
+
+  private void handOutNumbers(double now) {
+    completions.lineUpIfFewAreUnderWay(now, unanswered.values());
+    enqueues.lineUpIfFewAreUnderWay(now, unanswered.values());
+    while (!(givingBack.isEmpty() && unnumbered.isEmpty()) && !isWindowFull()) {
+      Operation operation = (givingBack.isEmpty() ? enqueues : completions).takeNext();
+      if (operation.stage == Stage.READY) {
+        operation.sequence = ++lastSequence;
+        unanswered.put(operation.sequence, operation);
+      }
+    }
+  }
+
+  boolean areAllAnswered() {
+    return unanswered.isEmpty();
+  }
+
+  boolean hasWaitForName() {
+    return unanswered.values().stream().anyMatch(operation -> operation.body.flag("if_free"));
   }
 
   private boolean isWindowFull() {
@@ -289,8 +308,9 @@ public final class Operations {
 
   // ---- Receiving ----
 
-  /** Compares the claims with the server's list, which is authoritative. */
+  /** Learns what the servers can do, and compares the claims with the server's list, which is authoritative. */
   void reconcile(Message attached) {
+    completions.allow(attached.flag("may_merge_done"));
     Map<ClaimName, Message> listed = new HashMap<>();
     attached.messages("claims").forEach(claim -> listed.put(new ClaimName(claim.text("name"), ""), claim));
     attached.messages("members").forEach(member -> listed.put(new ClaimName(member.text("group"), member.text("member")), member));
@@ -390,7 +410,7 @@ public final class Operations {
     }
     if (operation.parts != null && operation.attemptsInDoubt == 0) {
       split(now, operation, reason, message);
-    } else if (Reasons.TRANSIENT.contains(reason)
+    } else if (Reasons.TRANSIENT.contains(reason) || operation.kind.equals("done_many")
         || (GIVING_BACK.contains(operation.kind) && !Reasons.NOTHING_TO_GIVE_BACK.contains(reason))) {
       retryLater(now, operation, reason, message);
     } else if (reason.equals("NOT_MEMBER") && operation.target != null) {
@@ -419,6 +439,7 @@ public final class Operations {
       part.stage = Stage.READY;
       part.mergedBytes = 0;
       if (Reasons.TRANSIENT.contains(reason)) {
+        part.retryAt = now + RETRY_DELAY;
         part.lastRefusal = message;
         part.lastRefusalReason = reason;
         rest(now, part);
@@ -437,6 +458,9 @@ public final class Operations {
     boolean givesBack = GIVING_BACK.contains(operation.kind);
     if (reason.equals("NO_QUORUM")) {
       return; // No other operation would pass either.
+    }
+    if (operation.kind.equals("done_many")) {
+      return; // Only a retry under the same number tells what the attempt in doubt has done to each task.
     }
     // Only a transient reason promises that the attempt had no effect.
     if (operation.attemptsInDoubt > 0 || !Reasons.TRANSIENT.contains(reason)) {
@@ -520,20 +544,14 @@ public final class Operations {
   private void report(Ended ended) {
     Operation operation = ended.operation();
     if (operation.parts != null) {
-      reportParts(ended);
+      for (Ended ofPart : Merging.endsOfParts(ended)) {
+        ofPart.operation().stage = Stage.FINISHED;
+        report(ofPart);
+      }
     } else if (!operation.isReported) {
       operation.isReported = true;
       setDeadline(operation, Double.POSITIVE_INFINITY);
       events.add(ended);
-    }
-  }
-
-  private void reportParts(Ended whole) {
-    Iterator<String> results = whole.answer().list("results", String.class).iterator();
-    for (Operation part : whole.operation().parts) {
-      part.stage = Stage.FINISHED;
-      Message answer = results.hasNext() ? Message.of("results", List.of(results.next())) : new Message();
-      report(new Ended(part, whole.outcome(), whole.reason(), whole.message(), answer));
     }
   }
 
@@ -568,7 +586,8 @@ public final class Operations {
   /** Ends everything with the session. Unless a server has confirmed its end, requests in flight may still take effect. */
   void endAll(String reason, String message, boolean isConfirmed) {
     hasEnded = true;
-    merging.lineUp();
+    completions.lineUp();
+    enqueues.lineUp();
     List<Operation> all = new ArrayList<>();
     claims.values().forEach(all::addAll);
     all.addAll(unanswered.values());

@@ -3,6 +3,7 @@ package conclave.client.core;
 import static conclave.client.core.Operations.RETRY_DELAY;
 import static java.lang.Double.POSITIVE_INFINITY;
 
+import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import conclave.client.wire.Reasons;
 import java.util.ArrayDeque;
@@ -48,6 +49,9 @@ public final class SessionCore {
   private double openSentAt;
   private double attachAt = POSITIVE_INFINITY;
   private double renewAt = POSITIVE_INFINITY;
+  private double busyAt = Double.NEGATIVE_INFINITY;
+  /** New operations are held back until then, so that the session can move. It is infinite while they are not. */
+  private double pauseEndsAt = POSITIVE_INFINITY;
   private long newestIndex;
   private long newestRevision;
   private Message partialItems = new Message();
@@ -129,8 +133,26 @@ public final class SessionCore {
     isAttached = false;
     isCloseSent = false;
     attachAt = at;
+    pauseEndsAt = POSITIVE_INFINITY;
     partialItems = new Message();
     operations.onDetached();
+  }
+
+  /** Holds back new operations for a moment, so that a move to another server leaves none in doubt. */
+  public void prepareToMove(double now) {
+    // A wait for a name would outlast the pause.
+    if (isAttached && state == State.SAFE && !isPaused() && !operations.hasWaitForName()) {
+      pauseEndsAt = now + Limits.MOVE_PAUSE_MAX;
+    }
+  }
+
+  /** Returns whether the owner should now attach the session at the other server. */
+  public boolean isReadyToMove() {
+    return isPaused() && state == State.SAFE && operations.areAllAnswered();
+  }
+
+  private boolean isPaused() {
+    return pauseEndsAt < POSITIVE_INFINITY;
   }
 
   /** Ends the session at once. It needs a server until one has confirmed that. */
@@ -157,7 +179,7 @@ public final class SessionCore {
       isCloseSent = true;
       return wasSent ? List.of() : List.of(Request.close());
     }
-    List<Request> requests = operations.takeRequests(now);
+    List<Request> requests = operations.takeRequests(now, isPaused());
     if (renewAt <= now) {
       renewAt = now + ttl / 3;
       requests.add(new Request("keep_alive", new Message(), 0));
@@ -271,8 +293,17 @@ public final class SessionCore {
       }
     } else if (response.has("items")) {
       onItems(response.message("items"), response.message("place").number("revision"));
+    } else if (response.has("busy")) {
+      onBusy(now);
     } else {
       operations.onNotification(response);
+    }
+  }
+
+  private void onBusy(double now) {
+    if (state == State.SAFE && now >= busyAt + Limits.MOVE_INTERVAL_MIN) {
+      busyAt = now;
+      events.add(new Event.Busy());
     }
   }
 
@@ -315,12 +346,15 @@ public final class SessionCore {
     if (isOpen && now >= safeUntil + JEOPARDY_MAX) {
       end(State.EXPIRED, "JEOPARDY", "no server has renewed the session for " + Math.round(ttl + JEOPARDY_MAX) + " seconds", false);
     }
+    if (now >= pauseEndsAt || state != State.SAFE) {
+      pauseEndsAt = POSITIVE_INFINITY;
+    }
     operations.tick(now);
   }
 
   /** Returns when tick() and takeRequests() must next be called. */
   public double nextDeadline() {
-    double deadline = Math.min(attachAt, operations.nextDeadline());
+    double deadline = Math.min(Math.min(attachAt, pauseEndsAt), operations.nextDeadline());
     if (isOpen) {
       deadline = Math.min(deadline, state == State.SAFE ? safeUntil : safeUntil + JEOPARDY_MAX);
     }

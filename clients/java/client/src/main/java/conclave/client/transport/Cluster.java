@@ -70,6 +70,11 @@ public final class Cluster {
     silenceWatch.add(new SilenceWatch.Wait(of.target().endpoint(), now(), isAnswered, leave));
   }
 
+  /** Looks for another given endpoint that takes busy sessions. The action is run on another thread, for each one that is found. */
+  public void findServerForBusySession(Endpoint current, Consumer<Endpoint> onFound) {
+    silenceWatch.inquiry.findServerForBusySession(current, onFound);
+  }
+
   /** Returns whether a password that has worked is now refused. */
   public boolean isPasswordRefused() {
     return login.isPasswordRefused();

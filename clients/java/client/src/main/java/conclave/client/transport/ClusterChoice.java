@@ -28,9 +28,9 @@ import java.util.concurrent.LinkedBlockingQueue;
 final class ClusterChoice {
   /** The status is zero if the endpoint could not be reached. */
   record Answer(Endpoint endpoint, int status, ClusterName name, boolean hasLeader, String voter, long voters,
-      String replacedLeader) {
+      String replacedLeader, boolean takesBusySessions) {
     Answer(Endpoint endpoint, int status) {
-      this(endpoint, status, null, false, "", 0, "");
+      this(endpoint, status, null, false, "", 0, "", false);
     }
   }
 
@@ -190,7 +190,7 @@ final class ClusterChoice {
       Message answer = reply.message();
       ClusterName name = Identity.clusterIn(answer);
       return new Answer(endpoint, 200, name, answer.flag("has_leader"), answer.text("voter_id"), answer.number("voters"),
-          answer.text("replaced_leader_id"));
+          answer.text("replaced_leader_id"), answer.flag("takes_busy_sessions"));
     } catch (NoAnswer | InterruptedException | NumberFormatException error) {
       return new Answer(endpoint, 0);
     }

@@ -86,6 +86,12 @@ public final class Failover {
     }
   }
 
+  /** Goes to a server that is known to work. This counts as no failure. */
+  public synchronized void turnTo(Endpoint endpoint) {
+    Collections.rotate(order, endpoint.isLearned() ? 0 : -order.indexOf(endpoint));
+    moveTo(endpoint);
+  }
+
   public synchronized void onSuccess() {
     workedAt = now();
     failures = 0;
@@ -125,8 +131,7 @@ public final class Failover {
       }
       Endpoint found = successorOf.apply(failed.endpoint(), workedAt);
       if (found != null) {
-        Collections.rotate(order, found.isLearned() ? 0 : -order.indexOf(found));
-        moveTo(found);
+        turnTo(found);
       } else if (learnedLeft > 0 && now() < learnedUntil && !known.isEmpty()) {
         learnedLeft--;
         moveTo(known.get(Math.floorMod(learnedIndex++, known.size())));

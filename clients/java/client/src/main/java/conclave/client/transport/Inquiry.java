@@ -10,6 +10,7 @@ import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /**
@@ -77,6 +78,25 @@ final class Inquiry {
     forgetOldReports();
     reportOf(failed).hadLeaderAt = LONG_AGO;
     return bestOtherThan(failed, workedAt);
+  }
+
+  /** Asks all other given endpoints at once. The answers leave no report, because nothing has gone wrong. */
+  void findServerForBusySession(Endpoint current, Consumer<Endpoint> onFound) {
+    try {
+      settings.endpoints().stream().distinct().filter(each -> !each.equals(current)).forEach(other -> threads.start(() -> {
+        ClusterChoice.Answer answer = choice.identify(other, settings.attemptTimeout());
+        if (answer.takesBusySessions() && isLed(answer)) {
+          onFound.accept(other);
+        }
+      }));
+    } catch (OutOfMemoryError noMemoryOrThread) {
+      // A move only saves time, and must not cost the session.
+    }
+  }
+
+  /** Returns whether the server has a leader, and is of a cluster that this client may use. */
+  private boolean isLed(ClusterChoice.Answer answer) {
+    return answer.name() != null && answer.hasLeader() && choice.allows(answer.name());
   }
 
   private Report reportOf(Endpoint endpoint) {
@@ -163,7 +183,7 @@ final class Inquiry {
       return;
     }
     report.silentSince = NEVER;
-    if (answer.name() != null && answer.hasLeader() && choice.allows(answer.name())) {
+    if (isLed(answer)) {
       report.hadLeaderAt = report.askedAt;
       report.replacedLeader = answer.replacedLeader();
       choice.remember(answer);

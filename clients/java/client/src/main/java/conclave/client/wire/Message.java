@@ -34,6 +34,13 @@ public final class Message {
     return copy;
   }
 
+  /** Returns a copy that lacks the field. */
+  public Message without(String name) {
+    Message copy = new Message().with(this);
+    copy.fields.remove(name);
+    return copy;
+  }
+
   public Map<String, Object> fields() {
     return Collections.unmodifiableMap(fields);
   }
