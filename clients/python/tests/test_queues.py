@@ -61,10 +61,9 @@ def test_a_purge_keeps_what_is_done_unless_told_to_forget(client):
 
 
 def test_random_names_of_one_moment_are_neighbours(client):
-    before = time.time_ns() >> 26
     names = [client.enqueue("q", "") for _ in range(20)]
-    steps = {f"{step & 0xffff:04x}" for step in range(before, (time.time_ns() >> 26) + 1)}
-    assert all(len(name) == 24 and name[:4] in steps for name in names) and len({name[4:] for name in names}) == 20
+    assert [(int(name[:8], 16) - int(names[0][:8], 16)) % 2**32 for name in names] == list(range(20))
+    assert {len(name) for name in names} == {26} and len({name[8:] for name in names}) == 20
 
 
 def test_a_retry_and_a_purge_add_up_their_parts(client):

@@ -173,7 +173,7 @@ def test_bad_headers_and_hooks_are_refused(client):
 @pytest.mark.parametrize("callers", [1, 20])
 def test_a_call_that_the_server_does_not_know_is_not_yet(site, monkeypatch, callers):
     call_of = conclave._cluster._call_of
-    monkeypatch.setattr("conclave._cluster._call_of", lambda path, *more: call_of(path.replace("enqueue_many", "lacking"), *more))
+    monkeypatch.setattr("conclave._cluster._call_of", lambda path, *more: call_of(path.replace("enqueue", "lacking"), *more))
 
     async def enqueue_together():
         async with conclave.aio.connect() as client:

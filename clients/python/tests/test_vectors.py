@@ -9,11 +9,12 @@ import pytest
 from support import ROOT
 
 from conclave._assignments import AssignmentId, Assignments
-from conclave._operations import ClaimLost, Ended, ItemsUpdated, Stage
+from conclave._operation import Ended, Stage
+from conclave._operations import ClaimLost, ItemsUpdated
 from conclave._session_core import SessionCore
 
 DIRECTORY = pathlib.Path(os.environ.get("CONCLAVE_VECTORS", ROOT / "clients/conformance"))
-PATHS = sorted([*DIRECTORY.glob("*.json"), *DIRECTORY.glob("http/*.json")])
+PATHS = sorted([*DIRECTORY.glob("*.json"), *DIRECTORY.glob("http/*.json"), *DIRECTORY.glob("merging/*.json")])
 VECTORS = [vector for path in PATHS for vector in json.loads(path.read_text())]
 INPUTS = {"at", "call", "as", "of", "name", "member", "try", "wait_ms", "times", "answer", "error", "receive", "link", "item", "token",
           "capacity"}
@@ -60,11 +61,15 @@ class Player:
             self.calls[step["as"]] = operations.release(self.calls[step["of"]])
         elif kind == "serve":
             self.calls[step["as"]] = operations.claim(kind, {"pool": step["name"]}, (step["name"] + ".workers", step["member"]))
-        elif kind in ("consume", "enqueue", "give_back", "done", "failed"):
-            operation = self.calls[step["as"]] = operations.submit(kind, {"capacity": step["capacity"]} if "capacity" in step else {})
-            if "token" in step:
-                self.returning[operation] = AssignmentId(step["name"], step["item"], step["token"])
-                self.running.remove(self.returning[operation])
+        elif kind == "enqueue_unnamed":
+            self.calls[step["as"] + suffix] = operations.submit_mergeable({"queue": step["name"], "task": ""})
+        elif kind in ("consume", "enqueue"):
+            self.calls[step["as"]] = operations.submit(kind, {"capacity": step["capacity"]} if "capacity" in step else {})
+        elif kind in ("give_back", "done", "failed"):
+            returned = AssignmentId(step["name"], step["item"] + suffix, step["token"])
+            operation = self.calls[step["as"] + suffix] = operations.submit(kind, {"queue": returned.source, "task": returned.name})
+            self.returning[operation] = returned
+            self.running.discard(returned)
         else:
             name, deadline = (step["name"] + suffix, step.get("member", "")), self.now + step.get("wait_ms", math.inf) / 1000
             self.calls[step["as"] + suffix] = operations.claim(kind, {"try": step.get("try")}, name, deadline)

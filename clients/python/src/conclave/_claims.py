@@ -14,7 +14,7 @@ from ._abandoned_threads import wait_for_threads
 from ._engine import Engine, Retries
 from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected
 from ._grant import Grant
-from ._operations import Ended, Operation, Stage
+from ._operation import Ended, Operation, Stage
 from ._replies import Reply, finished
 from ._runtime import io_loop, now, submit
 from ._session import Session

@@ -1,4 +1,5 @@
 """Puts tasks into a queue."""
+import itertools
 import os
 import random
 import time
@@ -12,6 +13,8 @@ from ._grant import Grant
 from ._headers import HeaderHook, checked_headers, wire_headers
 from ._keys import refusal_by_guard
 from ._limits import ENQUEUE_BYTES_MAX, TASK_DELAY_MAX, TASKS_PER_ENQUEUE_MAX
+from ._operation import Operation
+from ._operations import Operations
 from ._runtime import now
 from ._wire import Message, Value, checked_milliseconds, checked_name, encode
 
@@ -21,6 +24,7 @@ Result = Literal["ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE"]
 _random = random.Random()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_random.seed)
+_calls = itertools.count(_random.getrandbits(32))
 
 
 @dataclass(frozen=True)
@@ -63,11 +67,13 @@ class Batch:
             raise Rejected("INVALID_OPTIONS", "if_absent and unique_for need the task's name, because a random name is always new")
         if any(task.name is not None and task.prefix for task in listed):
             raise Rejected("INVALID_OPTIONS", "prefix is for a random name, so a task has either a name or a prefix")
-        # The tasks of one call start in the order of their names.
-        stem = _random_stem()
-        self._tasks: list[Message] = [{"task": checked_name(f"{task.prefix}{stem}{index:02x}" if task.name is None else task.name),
+        lap, count = divmod(next(_calls), 1 << 32)
+        stem = _random_stem(count)
+        # The tasks of one operation start in the order of their names.
+        stems = [stem] if len(listed) == 1 else [f"{stem}{index:02x}" for index in range(len(listed))]
+        self._tasks: list[Message] = [{"task": checked_name(f"{task.prefix}{its_stem}" if task.name is None else task.name),
                                        "payload": encode(task.value), "delay_ms": checked_milliseconds("delay", task.delay, TASK_DELAY_MAX)}
-                                      for index, task in enumerate(listed)]
+                                      for task, its_stem in zip(listed, stems, strict=True)]
         size = sum(len(task["payload"].rstrip("=")) * 3 // 4 for task in self._tasks)
         if len(listed) > TASKS_PER_ENQUEUE_MAX or (len(listed) > 1 and size > ENQUEUE_BYTES_MAX):
             raise Rejected("INVALID_REQUEST", f"one call enqueues at most {TASKS_PER_ENQUEUE_MAX} tasks with 1 MiB of values, all or none, "
@@ -81,6 +87,8 @@ class Batch:
         for task, its_headers in zip(self._tasks, hook.added_to(headers) if hook else headers, strict=True):
             if its_headers:
                 task["headers"] = wire_headers(its_headers)
+        is_mergeable = len(listed) == 1 and listed[0].name is None and not guard and "headers" not in self._tasks[0]
+        self._series = (listed[0].prefix, lap) if is_mergeable else None
 
     async def enqueue(self, engine: Engine) -> list[Enqueued]:
         if not self._tasks:
@@ -100,18 +108,23 @@ class Batch:
         started_at = now()
         while True:
             try:
-                return await engine.session().perform("enqueue_many", {"queue": self._queue, "tasks": self._tasks, **self._options})
+                session = engine.session()
+                return await session.answer_to(self._submit(session.operations))
             except (Lost, NotApplied) as error:
                 # The session ended before the tasks were stored, so a new one can try again.
                 if now() >= started_at + engine.options.timeout:
                     raise NotApplied(error.reason, error.message) from None
 
+    def _submit(self, operations: Operations) -> Operation:
+        if self._series:
+            return operations.submit_mergeable({"queue": self._queue, **self._tasks[0]}, self._series)
+        return operations.submit("enqueue_many", {"queue": self._queue, "tasks": self._tasks, **self._options})
 
-def _random_stem() -> str:
-    """Begins with the time in steps of 67 ms, because the servers are faster if the tasks of one moment are neighbours among their keys."""
-    time_ns = time.time_ns()
-    # The exact time keeps apart the copies of a machine that were started from one snapshot of its memory.
-    return f"{(time_ns >> 26) & 0xffff:04x}{_random.getrandbits(72) ^ time_ns:018x}"
+
+def _random_stem(count: int) -> str:
+    """Begins with the count, because the servers are faster if the tasks of one moment are neighbours among their keys."""
+    # The time keeps apart the copies of a machine that were started from one snapshot of its memory.
+    return f"{count:08x}{_random.getrandbits(72) ^ time.time_ns():018x}"
 
 
 def _key_guards(guard: Grant) -> list[Message]:

@@ -60,6 +60,14 @@ class Failover:
         """Judges the current server, which has owed an answer since that time. This also finds out where to go if it fails."""
         return self._inquiry.is_replaced_leader(self.server.endpoint, since)
 
+    async def find_server_for_busy_session(self) -> Endpoint | None:
+        return await self._inquiry.find_server_for_busy_session(self.server.endpoint)
+
+    def turn_to(self, given: Endpoint) -> None:
+        """Goes to a server that is known to work. This counts as no failure."""
+        self._rotate(self._order.index(given))
+        self._move_to(given)
+
     def on_success(self) -> None:
         self._failures = self._given_failures_in_a_row = 0
         self._worked_at = now()
@@ -99,17 +107,17 @@ class Failover:
     def _successor_of(self, failed: Endpoint) -> Endpoint:
         given = self._options.endpoints
         if found := self._inquiry.successor_of(failed, self._worked_at):
-            self._turn_to(self._order.index(found) if found in given else 0)
+            self._rotate(self._order.index(found) if found in given else 0)
             return found
         learned = self._members.learned() if self._given_failures_in_a_row >= len(given) else []
         self._learned_index += bool(learned)
         return learned[self._learned_index % len(learned)] if learned else self._next_given()
 
     def _next_given(self) -> Endpoint:
-        self._turn_to(1)
+        self._rotate(1)
         return self._order[0]
 
-    def _turn_to(self, index: int) -> None:
+    def _rotate(self, index: int) -> None:
         self._order = self._order[index:] + self._order[:index]
 
     def _move_to(self, endpoint: Endpoint) -> None:

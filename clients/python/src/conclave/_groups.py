@@ -11,7 +11,7 @@ from ._engine import Engine, Retries
 from ._errors import Error, Lost, Rejected
 from ._following import Follower
 from ._log import log
-from ._operations import Ended, Operation, Stage
+from ._operation import Ended, Operation, Stage
 from ._replies import Reply, finished
 from ._runtime import now, spawn, submit
 from ._session import Session

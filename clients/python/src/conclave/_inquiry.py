@@ -69,6 +69,25 @@ class Inquiry:
         best = self._best_other_than(failed)
         return best if best and self._reports[best].had_leader_at >= worked_at else None
 
+    async def find_server_for_busy_session(self, current: Endpoint) -> Endpoint | None:
+        """Asks all other given endpoints at once. The answers leave no report, because nothing has gone wrong."""
+        questions = [spawn(self._if_takes_busy_sessions(other)) for other in set(self._given) - {current}]
+        try:
+            for question in asyncio.as_completed(questions):
+                if found := await question:
+                    return found
+            return None
+        finally:
+            for unanswered in questions:
+                unanswered.cancel()
+
+    async def _if_takes_busy_sessions(self, endpoint: Endpoint) -> Endpoint | None:
+        try:
+            answer = await self._choice.identify(endpoint, self._dialer.options.attempt_timeout)
+        except NoAnswer:
+            return None
+        return endpoint if answer.get("takes_busy_sessions") and self._choice.is_led(answer) else None
+
     def _best_other_than(self, endpoint: Endpoint) -> Endpoint | None:
         learned_count_from = self._other_given_silent_since(endpoint) + _limits.GIVEN_HEAD_START
         times = {other: report.had_leader_at for other, report in self._reports.items() if other != endpoint and (

@@ -4,17 +4,16 @@ Answers and notifications travel on different connections, so either can overtak
 before its claim's answer is kept until then, and one from before the claim's revision is dropped.
 """
 import bisect
-import enum
 import heapq
 import itertools
 import math
 from collections import deque
-from collections.abc import Callable
-from dataclasses import dataclass, field
-from typing import Literal
+from dataclasses import dataclass
 
 from . import _reasons
 from ._limits import SEQUENCE_WINDOW, STUCK_RELEASE_RENEWALS
+from ._merging import OF_COMPLETIONS, OF_ENQUEUES, Merging, ends_of_parts
+from ._operation import ClaimName, Ended, Operation, Outcome, Stage
 from ._wire import Message, int_field
 
 RETRY_DELAY = 0.2
@@ -27,63 +26,10 @@ REFUSALS_IN_DOUBT = 5
 
 # Abandoning one of these operations would block others for as long as the session lives. They are retried after any
 # error, unless it shows that there is nothing to give back.
-GIVING_BACK = ("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed", "postpone")
+GIVING_BACK = ("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "done_many", "failed", "postpone")
 ENQUEUES = ("enqueue", "enqueue_many")
 # These neither claim nor give back, and so may be left in doubt. A worker's new capacity is part of giving back.
 DROPPABLE = (*ENQUEUES, "update")
-
-Outcome = Literal["done", "rejected", "not applied", "outcome unknown", "lost", "cancelled"]
-# A claim is on the name of a lock or election with an empty member, or on a group with the name of a member.
-ClaimName = tuple[str, str]
-
-
-class Stage(enum.Enum):
-    BLOCKED = enum.auto()  # Another claim of this session has the name.
-    READY = enum.auto()
-    SENT = enum.auto()
-    QUEUED = enum.auto()  # The claim waits at the server.
-    HELD = enum.auto()
-    WITHDRAWING = enum.auto()
-    FINISHED = enum.auto()
-
-
-@dataclass(eq=False)
-class Operation:
-    kind: str  # the name of its field in SessionRequest
-    body: Message
-    stage: Stage = Stage.READY
-    sequence: int = 0
-    retry_at: float = -math.inf
-    attempts_in_doubt: int = 0
-    refusals_in_doubt: int = 0
-    # Why a server refused the last attempt.
-    last_refusal: str = ""
-    last_refusal_reason: str = ""
-    is_reported: bool = False
-    # For a release or cancel, this is the claim that it withdraws.
-    target: "Operation | None" = None
-    # The remaining fields belong to operations that make a claim.
-    name: ClaimName | None = None
-    token: int = 0
-    revision: int = 0
-    was_queued: bool = False
-    # This is called when the cluster has granted or queued the claim.
-    on_accepted: Callable[[], None] | None = None
-    early_notifications: list[Message] = field(default_factory=list)
-    deadline: float = math.inf
-    wait_until: float = math.inf
-    cancelled_as: tuple[Outcome, str] | None = None
-
-
-@dataclass(frozen=True)
-class Ended:
-    """Each operation ends once. For a claim, "done" means that it is granted."""
-
-    operation: Operation
-    outcome: Outcome
-    reason: str = ""
-    message: str = ""
-    answer: Message = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -105,7 +51,11 @@ class ItemsUpdated:
     revision: int
 
 
-Event = Ended | ClaimLost | ReleaseWanted | ItemsUpdated
+class Busy:
+    """The session would be faster at the leader, and may look for it."""
+
+
+Event = Ended | ClaimLost | ReleaseWanted | ItemsUpdated | Busy
 
 
 @dataclass(frozen=True)
@@ -128,6 +78,8 @@ class Operations:
         # These wait for a number, and those that give something back go first.
         self._giving_back: deque[Operation] = deque()
         self._unnumbered: deque[Operation] = deque()
+        self._completions = Merging(OF_COMPLETIONS, self._giving_back, is_allowed=False)
+        self._enqueues = Merging(OF_ENQUEUES, self._unnumbered, is_allowed=True)
         self._refused: list[Operation] = []  # These have given up their numbers, and are sorted by retry_at.
         self._unanswered: dict[int, Operation] = {}
         # A session can have one claim on a name. The first operation of each queue has it, and the others are blocked.
@@ -142,12 +94,25 @@ class Operations:
     # ---- Starting and withdrawing ----
 
     def submit(self, kind: str, body: Message) -> Operation:
+        if kind == "done" and not self._has_ended and (gathered := self._completions.gather(body)):
+            return gathered
         operation = Operation(kind, body)
         if self._has_ended:
             self._finish(operation, "lost", "SESSION_EXPIRED")
         else:
+            if kind in ENQUEUES:
+                self._enqueues.line_up()  # The tasks of a caller that does not wait for each stay in order.
             self._line_up(operation)
         return operation
+
+    def submit_mergeable(self, task: Message, series: object = None) -> Operation:
+        """Starts an enqueue whose task has a random name.
+
+        It may share an operation with others of its series, in which later names sort later, because the tasks of one operation start
+        in the order of their names.
+        """
+        gathered = None if self._has_ended else self._enqueues.gather(task, series)
+        return gathered or self.submit("enqueue", task)
 
     def claim(self, kind: str, body: Message, name: ClaimName, deadline: float = math.inf, wait_until: float = math.inf) -> Operation:
         """Starts an acquire, campaign, join or serve. `wait_until` counts only once the claim is known to wait for another one."""
@@ -170,7 +135,7 @@ class Operations:
 
     def only_withdraws_claims(self) -> bool:
         """Returns whether there are claims, and closing the session would do all that is still asked of it."""
-        pending = itertools.chain(self._unnumbered, self._refused, self._unanswered.values())
+        pending = itertools.chain(self._enqueues.gathered, self._unnumbered, self._refused, self._unanswered.values())
         return (bool(self._claims) and all(line[-1].stage is Stage.WITHDRAWING for line in self._claims.values())
                 and all(operation.kind in GIVING_BACK for operation in pending))
 
@@ -204,12 +169,18 @@ class Operations:
         self._finish(operation, "not applied", "TIMED_OUT")
         return True
 
-    def drop(self, operation: Operation) -> bool:
-        """Ends an operation in doubt whose caller has gone, before its number holds up the session. Returns whether it could."""
+    def drop(self, operation: Operation) -> int:
+        """Ends an operation in doubt whose caller has gone, before its number holds up the session.
+
+        Returns that number once no other caller shares it, or else zero.
+        """
         if operation.stage is Stage.FINISHED or operation.kind not in DROPPABLE:
-            return False
+            return 0
+        whole = operation.whole
         self._finish(operation, "outcome unknown", "TIMED_OUT")
-        return True
+        if whole and all(part.stage is Stage.FINISHED for part in whole.parts or ()):
+            return self.drop(whole)
+        return operation.sequence
 
     def _withdraw(self, claim: Operation, kind: str, body: Message) -> Operation:
         claim.stage = Stage.WITHDRAWING
@@ -224,22 +195,35 @@ class Operations:
         sets_capacity = operation.kind == "consume" and "capacity" in operation.body
         (self._giving_back if sets_capacity or operation.kind in GIVING_BACK else self._unnumbered).append(operation)
 
-    def take_requests(self, now: float) -> list[Request]:
+    def take_requests(self, now: float, holds_back: bool = False) -> list[Request]:
+        """While new operations are held back, only those that have a number are sent."""
         rested = bisect.bisect_right(self._refused, now, key=lambda each: each.retry_at)
         for operation in self._refused[:rested]:
             self._line_up(operation)
         del self._refused[:rested]
-        while (line := self._giving_back or self._unnumbered) and not self._is_window_full():
-            operation = line.popleft()
-            if operation.stage is Stage.READY:
-                self._last_sequence += 1
-                operation.sequence = self._last_sequence
-                self._unanswered[operation.sequence] = operation
+        if not holds_back:
+            self._hand_out_numbers(now)
         due = [each for each in self._unanswered.values() if each.stage is Stage.READY and each.retry_at <= now]
         for operation in due:
             operation.stage = Stage.SENT
             operation.attempts_in_doubt += 1
         return [Request(operation.kind, operation.body, operation.sequence) for operation in due]
+
+    def _hand_out_numbers(self, now: float) -> None:
+        self._completions.line_up_if_few_are_under_way(now, self._unanswered.values())
+        self._enqueues.line_up_if_few_are_under_way(now, self._unanswered.values())
+        while (self._giving_back or self._unnumbered) and not self._is_window_full():
+            operation = (self._completions if self._giving_back else self._enqueues).take_next()
+            if operation.stage is Stage.READY:
+                self._last_sequence += 1
+                operation.sequence = self._last_sequence
+                self._unanswered[operation.sequence] = operation
+
+    def are_all_answered(self) -> bool:
+        return not self._unanswered
+
+    def has_wait_for_name(self) -> bool:
+        return any(waits_for_name(each.body) for each in self._unanswered.values())
 
     def _is_window_full(self) -> bool:
         # A join that waits for its name must not hold up the session. If it leaves the window, it fails with NOT_MEMBER.
@@ -263,7 +247,8 @@ class Operations:
     # ---- Receiving ----
 
     def reconcile(self, attached: Message) -> None:
-        """Compares the claims with the server's list, which is authoritative."""
+        """Learns what the servers can do, and compares the claims with the server's list, which is authoritative."""
+        self._completions.is_allowed = bool(attached.get("may_merge_done"))
         listed = {(claim["name"], ""): claim for claim in attached.get("claims", ())}
         listed |= {(member["group"], member["member"]): member for member in attached.get("members", ())}
         for name, queue in list(self._claims.items()):
@@ -310,7 +295,11 @@ class Operations:
         # A proxy's refusal is no answer: the release has not reached a server.
         if operation is self._overtaken and not reason.startswith("HTTP_"):
             self._overtaken = None
-        if reason in _reasons.TRANSIENT or (operation.kind in GIVING_BACK and reason not in _reasons.NOTHING_TO_GIVE_BACK):
+        if operation.parts and not operation.attempts_in_doubt:
+            del self._unanswered[sequence]
+            self._send_singly(now, operation.parts, reason, message)
+        elif (reason in _reasons.TRANSIENT or operation.kind == "done_many"
+              or (operation.kind in GIVING_BACK and reason not in _reasons.NOTHING_TO_GIVE_BACK)):
             self._retry_later(now, operation, reason, message)
         elif reason == "NOT_MEMBER" and operation.target:
             self._finish(operation, "done")
@@ -325,13 +314,27 @@ class Operations:
         else:
             self._finish(operation, "rejected", reason, message)
 
+    def _send_singly(self, now: float, parts: list[Operation], reason: str, message: str) -> None:
+        """One task may be the cause of the refusal, or the server's age."""
+        for part in parts:
+            part.whole = None
+            if part.stage is Stage.FINISHED:
+                continue
+            part.stage, part.merged_bytes = Stage.READY, 0
+            if reason in _reasons.TRANSIENT:
+                part.last_refusal_reason, part.last_refusal = reason, message
+                self._rest(now, part)
+            else:
+                self._line_up(part)
+
     def _retry_later(self, now: float, operation: Operation, reason: str, message: str) -> None:
         """A number that stays unanswered soon holds up the whole session, so a refused operation keeps it only while it must."""
         operation.stage, operation.retry_at = Stage.READY, now + RETRY_DELAY
         operation.last_refusal_reason, operation.last_refusal = reason, message
-        gives_back = operation.kind in GIVING_BACK
         if reason == "NO_QUORUM":
             return  # No other operation would pass either.
+        if operation.kind == "done_many":
+            return  # Only a retry under the same number tells what the attempt in doubt has done to each task.
         # Only a transient reason promises that the attempt had no effect.
         if operation.attempts_in_doubt or reason not in _reasons.TRANSIENT:
             operation.refusals_in_doubt += 1
@@ -341,14 +344,18 @@ class Operations:
                 self.cancel(now, operation, "not applied", reason)
                 return
             # Only giving back does no harm if it takes effect twice.
-            if not gives_back:
+            if operation.kind not in GIVING_BACK:
                 self._finish(operation, "outcome unknown", reason, message)
                 return
         del self._unanswered[operation.sequence]
-        operation.sequence = 0
+        self._rest(now, operation)
+
+    def _rest(self, now: float, operation: Operation) -> None:
+        """Has an operation wait for its retry without a number."""
+        operation.sequence = operation.merged_bytes = 0
         operation.early_notifications.clear()
-        if not gives_back:
-            operation.retry_at = now + RETRY_DELAY * min(1 + len(self._refused) // SEQUENCE_WINDOW, RETRY_DELAYS_MAX)
+        delays = 1 if operation.kind in GIVING_BACK else min(1 + len(self._refused) // SEQUENCE_WINDOW, RETRY_DELAYS_MAX)
+        operation.retry_at = now + RETRY_DELAY * delays
         bisect.insort(self._refused, operation, key=lambda each: each.retry_at)
 
     def on_notification(self, response: Message) -> None:
@@ -392,7 +399,12 @@ class Operations:
         self._finish(claim, "lost", "CLAIM_LOST", "the claim was removed while it was waiting")
 
     def _report(self, ended: Ended) -> None:
-        if not ended.operation.is_reported:
+        if ended.operation.parts:
+            for of_part in ends_of_parts(ended, ended.operation.parts):
+                # Without the cycle, the tasks' values need not wait for the garbage collector.
+                of_part.operation.stage, of_part.operation.whole = Stage.FINISHED, None
+                self._report(of_part)
+        elif not ended.operation.is_reported:
             ended.operation.is_reported = True
             self._events.append(ended)
 
@@ -416,6 +428,8 @@ class Operations:
     def end_all(self, reason: str, message: str, is_confirmed: bool) -> None:
         """Ends everything with the session. Unless a server has confirmed its end, requests in flight may still take effect."""
         self._has_ended = True
+        self._completions.line_up()
+        self._enqueues.line_up()
         waiting = (self._giving_back, self._unnumbered, self._refused)
         for operation in itertools.chain(*self._claims.values(), self._unanswered.values(), *waiting):
             operation.stage = Stage.FINISHED

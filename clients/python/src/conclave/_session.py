@@ -7,7 +7,7 @@ import os
 import secrets
 import socket
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 
 from . import _limits, _reasons
 from ._batches import SILENCE_CHECK_INTERVAL, Call
@@ -16,19 +16,8 @@ from ._errors import Error, Lost, NotApplied, Rejected, Unknown
 from ._grant import Grant, work_until
 from ._http import NoAnswer
 from ._log import log
-from ._operations import (
-    ENQUEUES,
-    GIVING_BACK,
-    RETRY_DELAY,
-    ClaimLost,
-    Ended,
-    Event,
-    ItemsUpdated,
-    Operation,
-    Request,
-    Stage,
-    waits_for_name,
-)
+from ._operation import Ended, Operation, Stage
+from ._operations import ENQUEUES, GIVING_BACK, RETRY_DELAY, Busy, ClaimLost, Event, ItemsUpdated, Request, waits_for_name
 from ._runtime import Alarm, Patience, now, recoverables, spawn
 from ._session_core import SessionCore
 from ._wire import Message, encode, shorten
@@ -38,7 +27,7 @@ TIMER_INTERVAL_MAX = 1.0
 
 _SERVICES = {"session": ("open", "keep_alive", "close", "cancel"), "lock": ("acquire", "release"), "election": ("campaign", "resign"),
              "group": ("join", "update", "leave"), "pool": ("serve", "stop_serving", "give_back"),
-             "queue": ("consume", "done", "failed", "postpone", *ENQUEUES)}
+             "queue": ("consume", "done", "done_many", "failed", "postpone", *ENQUEUES)}
 _PATHS = {kind: f"/v1/{service}/{kind}" for service, kinds in _SERVICES.items() for kind in kinds}
 _LOSS_MESSAGES = {"FORCED": "it was released by force", "REPLACED": "another session has taken the name"}
 
@@ -54,6 +43,7 @@ class Session:
         self._loop = asyncio.get_running_loop()
         self._secret = encode(secrets.token_bytes(16))
         self._failover = cluster.new_failover()
+        self._leader = self._failover.server.endpoint  # where the session goes once it is ready to move
         self._calls: dict[asyncio.Task[None] | Call, int] = {}  # with their sequence numbers
         self.patience = Patience(cluster.options.timeout)
         self._results: dict[Operation, asyncio.Future[Ended]] = {}
@@ -78,8 +68,10 @@ class Session:
         return result
 
     async def perform(self, kind: str, body: Message) -> Message:
-        """Returns the answer to an operation. One that is still in doubt when its caller goes is dropped."""
-        operation = self.operations.submit(kind, body)
+        return await self.answer_to(self.operations.submit(kind, body))
+
+    async def answer_to(self, operation: Operation) -> Message:
+        """Like start(), but returns the answer. An operation that is still in doubt when its caller goes is dropped."""
         result = self.start(operation)
         try:
             await self.patience.wait_for(result)
@@ -214,6 +206,10 @@ class Session:
         if self._needs_close_to_release():
             self._begin_to_close()
             moment = now()
+        if self.core.is_ready_to_move():
+            self._abandon_calls()
+            self._failover.turn_to(self._leader)
+            self.core.attach(moment)
         for request in self.core.take_requests(moment):
             # An attach needs a login, which may be refused. The call that closes needs neither.
             self._start_call(Request("close", {}) if request.kind == "attach" and self.core.has_ended else request)
@@ -249,6 +245,8 @@ class Session:
             if result and not result.done():
                 result.set_result(event)
             self._results.pop(event.operation, None)
+        elif isinstance(event, Busy):
+            self._start_task(self._look_for_leader())
         elif isinstance(event, ItemsUpdated):
             try:
                 if self._on_items:
@@ -280,7 +278,7 @@ class Session:
         if request.sequence and not waits_for_name(request.body):
             call = self._cluster.prepare(server, _PATHS[request.kind], self._body_of(request), self._cluster.options.attempt_timeout)
         if call is None:
-            self._start_task(request)
+            self._start_task(self._send(request), request.sequence)
         else:
             call.on_end, call.gives_back = functools.partial(self._on_result, request), request.kind in GIVING_BACK
             self._calls[call] = request.sequence
@@ -289,7 +287,7 @@ class Session:
     def _on_result(self, request: Request, call: Call, result: Message | Exception) -> None:
         self._calls.pop(call, None)
         if isinstance(result, Rejected) and (result.reason == "NOT_ATTACHED" or self._cluster.needs_login(call, result)):
-            self._start_task(request)
+            self._start_task(self._send(request), request.sequence)
         elif isinstance(result, Exception):
             self._on_error(request, result)
         else:
@@ -300,9 +298,9 @@ class Session:
         self._dispatch_events()
         self._advance_soon()
 
-    def _start_task(self, request: Request) -> None:
-        task = self._loop.create_task(self._send(request))
-        self._calls[task] = request.sequence
+    def _start_task(self, call: Coroutine[None, None, None], sequence: int = 0) -> None:
+        task = self._loop.create_task(call)
+        self._calls[task] = sequence
         task.add_done_callback(self._on_call_ended)
 
     def _on_call_ended(self, call: asyncio.Task[None]) -> None:
@@ -319,12 +317,19 @@ class Session:
         self._calls = {call: 0 for call in self._calls if not isinstance(call, Call)}
 
     def _drop(self, operation: Operation) -> None:
-        if not self.operations.abandon(operation) and self.operations.drop(operation):
-            for call in [call for call, sequence in self._calls.items() if sequence and sequence == operation.sequence]:
+        if not self.operations.abandon(operation) and (dropped := self.operations.drop(operation)):
+            for call in [call for call, sequence in self._calls.items() if sequence == dropped]:
                 call.cancel()
                 if isinstance(call, Call):
                     del self._calls[call]
         self._advance_soon()
+
+    async def _look_for_leader(self) -> None:
+        """The session works on meanwhile, and stays where it is if no other server takes it. A failover ends the search."""
+        if leader := await self._failover.find_server_for_busy_session():
+            self._leader = leader
+            self.core.prepare_to_move(now())
+            self._advance_soon()
 
     def _leave_if_replaced(self) -> None:
         """Any other server gets its whole timeout, because leaving would drop an answer that may only be slow."""
@@ -402,7 +407,8 @@ class Session:
         self.core.attach(now())
 
     async def _read_events(self, request: Request) -> None:
-        attach = {"session": self.core.id, "attach": {"secret": self._secret, **request.body}}
+        can_move = len(self._cluster.options.endpoints) > 1
+        attach = {"session": self.core.id, "attach": {"secret": self._secret, "can_move": can_move, **request.body}}
 
         def on_bytes() -> None:
             if not silence.expired():

@@ -8,8 +8,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Literal
 
-from . import _reasons
-from ._operations import RETRY_DELAY, Event, ItemsUpdated, Operations, Request
+from . import _limits, _reasons
+from ._operations import RETRY_DELAY, Busy, Event, ItemsUpdated, Operations, Request
 from ._wire import Message, int_field
 
 JEOPARDY_MAX = 45.0
@@ -36,6 +36,9 @@ class SessionCore:
         self._open_sent_at = 0.0
         self._attach_at = math.inf
         self._renew_at = math.inf
+        self._busy_at = -math.inf
+        # New operations are held back until then, so that the session can move. It is infinite while they are not.
+        self._pause_ends_at = math.inf
         self._is_closing = False
         self._is_close_sent = False
         self._place = {"index": 0, "revision": 0}
@@ -52,9 +55,19 @@ class SessionCore:
     def attach(self, at: float) -> None:
         """Gives up the current event stream and all calls in flight, and opens or attaches the session at the given time."""
         self.is_attached = self._is_close_sent = False
-        self._attach_at = at
+        self._attach_at, self._pause_ends_at = at, math.inf
         self._partial_items = {}
         self.operations.on_detached()
+
+    def prepare_to_move(self, now: float) -> None:
+        """Holds back new operations for a moment, so that a move to another server leaves none in doubt."""
+        # A wait for a name would outlast the pause.
+        if self.is_attached and self.state == "safe" and not self.operations.has_wait_for_name():
+            self._pause_ends_at = now + _limits.MOVE_PAUSE_MAX
+
+    def is_ready_to_move(self) -> bool:
+        """Returns whether the owner should now attach the session at the other server."""
+        return self._pause_ends_at < math.inf and self.state == "safe" and self.operations.are_all_answered()
 
     def close(self) -> None:
         """Ends the session at once. It needs a server until one has confirmed that."""
@@ -72,7 +85,7 @@ class SessionCore:
         if self._is_closing:
             was_sent, self._is_close_sent = self._is_close_sent, True
             return [] if was_sent else [Request("close", {})]
-        requests = self.operations.take_requests(now)
+        requests = self.operations.take_requests(now, holds_back=self._pause_ends_at < math.inf)
         if self._renew_at <= now:
             self._renew_at = now + self.ttl / 3
             requests.append(Request("keep_alive", {}))
@@ -158,8 +171,15 @@ class SessionCore:
             self._partial_items = items if items.get("more") else {}
             if not self._partial_items and not self.has_ended:
                 self.events.append(ItemsUpdated(items, int_field(place, "revision")))
+        elif "busy" in response:
+            self._on_busy(now)
         else:
             self.operations.on_notification(response)
+
+    def _on_busy(self, now: float) -> None:
+        if self.state == "safe" and now >= self._busy_at + _limits.MOVE_INTERVAL_MIN:
+            self._busy_at = now
+            self.events.append(Busy())
 
     def _end(self, state: State, reason: str, message: str, is_confirmed: bool = False) -> None:
         self._is_closing = False
@@ -175,11 +195,13 @@ class SessionCore:
             self.state = "jeopardy"
         if self._is_open and now >= self.safe_until + JEOPARDY_MAX:
             self._end("expired", "JEOPARDY", f"no server has renewed the session for {self.ttl + JEOPARDY_MAX:.0f} seconds")
+        if now >= self._pause_ends_at or self.state != "safe":
+            self._pause_ends_at = math.inf
         self.operations.tick(now)
 
     def next_deadline(self) -> float:
         """Returns when tick() and take_requests() must next be called."""
-        deadline = min(self._attach_at, self.operations.next_deadline())
+        deadline = min(self._attach_at, self._pause_ends_at, self.operations.next_deadline())
         if self._is_open:
             deadline = min(deadline, self.safe_until if self.state == "safe" else self.safe_until + JEOPARDY_MAX)
         if self.is_attached and not self.has_ended:

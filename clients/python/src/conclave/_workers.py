@@ -25,7 +25,8 @@ from ._grant import Grant
 from ._headers import headers_field
 from ._keys import Transaction
 from ._log import log
-from ._operations import RETRY_DELAY, Ended, ItemsUpdated, Operation, Stage
+from ._operation import Ended, Operation, Stage
+from ._operations import RETRY_DELAY, ItemsUpdated
 from ._outcomes import INTERRUPTED, Outcome, outcome_of
 from ._periods import PeriodicEnqueuer
 from ._prefetch import Prefetcher
