@@ -3,13 +3,14 @@ import { defineJob } from "conclave-client";
 
 const SETTINGS = { keepResultMs: 3_600_000, attempts: 1 };
 const ACTIONS = ["", "APPROVE", "REFUND"];
-const integer = text => (String(Number(text)) === text ? Number(text) : BigInt(text));
+const integer = text => (BigInt(Number(text)) === BigInt(text) ? Number(text) : BigInt(text));
+const exactly = value => String(Number.isInteger(value) ? BigInt(value) : value);
 
 const kinds = {
-  integer: { parse: integer, absent: 0 },
+  integer: { parse: integer, show: exactly, absent: 0 },
   decimal: { parse: String },
   float: { parse: Number },
-  untyped: { parse: integer },
+  untyped: { parse: integer, show: exactly },
   named: { parse: String },
   numbered: { parse: text => ACTIONS.indexOf(text), show: number => ACTIONS[number] },
   time: { parse: text => new Date(text), show: text => String(Date.parse(text)) },

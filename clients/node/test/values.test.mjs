@@ -7,9 +7,17 @@ import { validate } from "../build/internals.js";
 const decode = text => codecs.json.decode(Buffer.from(text));
 
 test("every number that Node.js writes arrives", () => {
-  const numbers = [2 ** 53, 2 ** 60, 1e20, 1e21, 1767611393123 * 1e6, 0.1 + 0.2, 5e-324, -Number.MAX_VALUE, 0];
+  const numbers = [2 ** 53, 2 ** 60, 1e20, 1e21, 1e23, 1e300, 1767611393123 * 1e6, 0.1 + 0.2, 5e-324, -Number.MAX_VALUE, 0];
   assert.deepEqual(decode(codecs.json.encode(numbers)), numbers);
   assert.deepEqual(decode("[0.10000000000000001, 1.50000000000000000000, 0.0000000000000000]"), [0.1, 1.5, 0]);
+});
+
+test("a large integer is written with its exact digits, and read only if a number holds them", () => {
+  const text = '{"1e+22":"1e+22","ids":[1152921504606846976,-10000000000000000000000,1e-7,0.5]}';
+  assert.equal(codecs.json.encode({ "1e+22": "1e+22", ids: [2 ** 60, -1e22, 1e-7, 0.5] }), text);
+  assert.equal(codecs.json.encode(decode(text)), text);
+  assert.throws(() => decode('{"id": 1152921504606847000}').id, /the field "id" has more digits/);
+  assert.deepEqual(decode("[1.152921504606847e+18, 1e+23, 1.0E300]"), [2 ** 60, 1e23, 1e300]);
 });
 
 test("a number that would be rounded throws when it is read, and no sooner", () => {

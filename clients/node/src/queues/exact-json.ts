@@ -21,16 +21,29 @@ function kindThatWouldBeLost(holder: Record<string, unknown>, key: string, value
   return typeof value === "string" || typeof value === "boolean" ? undefined : typeof value;
 }
 
+/** Node.js 20 neither tells a reviver how a number was written, nor lets a replacer choose that. */
+function replaceNumbers(json: string, replacement: (number: string) => string): string {
+  return json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, token => (token.startsWith('"') ? token : replacement(token)));
+}
+
+function isLarge(number: number): boolean {
+  return Math.abs(number) > Number.MAX_SAFE_INTEGER;
+}
+
 /** @internal */
 export function writeJson(whole: unknown): string {
   const paths = new Map<unknown, string>();
-  return JSON.stringify(whole, function (this: Record<string, unknown>, key: string, value: unknown) {
+  let hasLargeNumber = false;
+  const json = JSON.stringify(whole, function (this: Record<string, unknown>, key: string, value: unknown) {
     const path = paths.has(this) ? `${paths.get(this)}${stepTo(this, key)}` : "";
     const kind = kindThatWouldBeLost(this, key, value);
     if (kind !== undefined) throw new TypeError(`JSON cannot carry the ${kind}${path && ` in ${fieldAt(path)}`}`);
     if (typeof value === "object") paths.set(value, path);
+    else if (typeof value === "number") hasLargeNumber ||= isLarge(value);
     return value;
   });
+  // JavaScript prints 2 ** 60 as 1152921504606847000, which is another integer, and 10 ** 22 as 1e+22, which others take for no integer.
+  return hasLargeNumber ? replaceNumbers(json, text => (isLarge(Number(text)) ? BigInt(Number(text)).toString() : text)) : json;
 }
 
 /** Windows begins a file with a byte order mark, and PowerShell writes UTF-16. */
@@ -45,12 +58,13 @@ function digitsOf(number: string): string {
   return /[1-9](?:\d*[1-9])?/.exec(number.replace(/[eE].*|\./g, ""))?.[0] ?? "";
 }
 
-/** Whether the nearest number prints as this one. A fraction may also have more digits than the shortest form, as C writes them. */
+/** An integer must be held exactly. Otherwise the nearest number must print as this one, perhaps with more digits, as in C. */
 function fitsANumber(text: string): boolean {
   const [nearest, digits] = [Number(text), digitsOf(text)];
   if (!Number.isFinite(nearest)) return false;
+  if (!/[.eE]/.test(text)) return BigInt(nearest) === BigInt(text);
   if (digitsOf(String(nearest)) === digits) return true;
-  return /[.eE]/.test(text) && digits.length <= 100 && digitsOf(nearest.toPrecision(digits.length)) === digits;
+  return digits.length <= 100 && digitsOf(nearest.toPrecision(digits.length)) === digits;
 }
 
 /**
@@ -81,10 +95,7 @@ export function readJson(bytes: Buffer): unknown {
     throw new SyntaxError("the value is not JSON; for other formats, give the queue a codec such as codecs.text");
   }
   if (!/[\d.]{16}|\d[eE][+-]?\d{3}/.test(text)) return value;
-  // Node.js 20 does not tell a reviver how a number was written.
-  const exact = text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, token =>
-    token.startsWith('"') || fitsANumber(token) ? token : "null",
-  );
+  const exact = replaceNumbers(text, number => (fitsANumber(number) ? number : "null"));
   if (exact === text) return value;
   if (typeof value === "number") refuseRounding("");
   guardRoundedNumbers(value, JSON.parse(exact), "");
