@@ -1,9 +1,8 @@
 // What all parts of one client share.
 import { Bridge } from "./bridge/bridge";
-import type { FeedOrder, Handle } from "./bridge/protocol";
+import type { FeedOrder, Handle, OperationOrder } from "./bridge/protocol";
 import { Lines } from "./claims/lines";
 import { type OnAssignment, Session, SessionSlot } from "./claims/session";
-import type { Kind } from "./core/operation";
 import { closedError, ConclaveError, interruption, messageOf, NotApplied, reasonOf, Rejected, UnknownOutcome } from "./errors";
 import type { SessionResponse } from "./generated/messages";
 import * as reasons from "./generated/reasons";
@@ -123,13 +122,13 @@ export class Runtime {
   }
 
   /** Performs an operation that any session can carry. If one ends before the operation was applied, a new one tries again. */
-  async perform(kind: Kind, body: object, signal?: AbortSignal): Promise<SessionResponse> {
+  async perform(order: OperationOrder, signal?: AbortSignal): Promise<SessionResponse> {
     const end = this.begin("calls");
     try {
       for (const giveUpAt = now() + this.settings.timeoutMs; ;) {
         const session = this.mainSlot.current().enter();
         try {
-          return await this.bridge.request("perform", { session: session.handle, kind, body }, signal);
+          return await this.bridge.request("perform", { session: session.handle, order }, signal);
         } catch (error) {
           if (!session.end || !(error instanceof ConclaveError) || error instanceof Rejected || error instanceof UnknownOutcome)
             throw error;

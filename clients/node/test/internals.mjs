@@ -9,6 +9,7 @@ export { settingsOf } from "../src/settings/settings";
 export { failureOf, failureOfStream, NoAnswer, Refusal } from "../src/transport/failures";
 export { Failover, Outage } from "../src/transport/failover";
 export { identityOf } from "../src/transport/identity";
+export { Inquiry } from "../src/transport/inquiry";
 export { addressesIn } from "../src/transport/members";
 export { frameOf, Frames, Lines } from "../src/wire/framing";
 export { decode, encode, Malformed } from "../src/wire/protobuf";

@@ -7,8 +7,6 @@ import { assignmentKey, Assignments, decode, encode, SessionCore, SessionRespons
 import { CONFORMANCE } from "./support.mjs";
 
 const VECTORS = process.env.CONCLAVE_VECTORS ?? CONFORMANCE;
-/** This library merges no enqueues. */
-const LEFT_OUT = "merged_enqueues.json";
 
 class Player {
   now = 0;
@@ -58,10 +56,13 @@ class Player {
       operation = core.release(this.calls.get(step.of));
     } else if (kind === "consume" || kind === "enqueue") {
       operation = core.submit(kind, "capacity" in step ? { capacity: step.capacity } : {});
+    } else if (kind === "enqueue_unnamed") {
+      operation = core.submit("enqueue_many", { queue: name, tasks: [{ task: "random" }] }, true);
     } else if (["give_back", "done", "failed"].includes(kind)) {
-      operation = core.submit(kind, {});
-      this.returning.set(operation, assignmentKey(name, step));
-      this.running.delete(assignmentKey(name, step));
+      const item = { item: step.item + suffix, token: step.token };
+      operation = core.submit(kind, { queue: name, task: item.item, token: item.token });
+      this.returning.set(operation, assignmentKey(name, item));
+      this.running.delete(assignmentKey(name, item));
     } else {
       const request = {
         kind,
@@ -79,7 +80,9 @@ class Player {
 
   takeSent() {
     const requests = this.core.takeRequests(this.now);
-    const textOf = request => `${request.kind} ${request.sequence ?? request.body?.incarnation ?? ""}`.trim();
+    // This library sends a single task as a list of one.
+    const kindOf = ({ kind, body }) => (kind === "enqueue_many" && body.tasks.length === 1 ? "enqueue" : kind);
+    const textOf = request => `${kindOf(request)} ${request.sequence ?? request.body?.incarnation ?? ""}`.trim();
     for (const { kind } of requests) if (kind === "keep_alive") this.renewals.push(this.now);
     return {
       sends: requests.map(textOf),
@@ -128,7 +131,7 @@ class Player {
   }
 }
 
-const files = readdirSync(VECTORS, { recursive: true }).filter(name => /^(stream\/)?[^/]*\.json$/.test(name) && !name.endsWith(LEFT_OUT));
+const files = readdirSync(VECTORS, { recursive: true }).filter(name => /^(stream\/|merging\/)?[^/]*\.json$/.test(name));
 const vectors = files.flatMap(name => JSON.parse(readFileSync(join(VECTORS, name), "utf8")));
 
 test("the vectors are found", () => assert.ok(vectors.length >= 60, `there are only ${vectors.length}`));

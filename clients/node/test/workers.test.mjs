@@ -23,6 +23,19 @@ test("the tasks of one call start in order, in the context of whoever started th
   assert.deepEqual(seen, numbers);
 });
 
+test("enqueues of one moment keep their order, their headers and their own outcomes", async t => {
+  const queue = await queueOf(shared.connect(t), "merged");
+  const numbers = Array.from({ length: 200 }, (_, number) => number);
+  const tasks = await Promise.all(numbers.map(number => queue.enqueue(number, { headers: { number: String(number) } })));
+  const names = tasks.map(task => task.name);
+  assert.deepEqual(names.toSorted(), names);
+  queue.work({ atOnce: 16 }, task => [task.data, Number(task.headers.number)]);
+  assert.deepEqual(
+    await Promise.all(tasks.map(task => task.result())),
+    numbers.map(number => [number, number]),
+  );
+});
+
 test("what JSON would lose, and a mistyped option, are refused at the producer", async t => {
   const queue = await queueOf(shared.connect(t), "refusing");
   for (const data of [

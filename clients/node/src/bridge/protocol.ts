@@ -23,6 +23,13 @@ export interface ThreadData {
 /** The application's thread numbers its sessions, claims and feeds. */
 export type Handle = number;
 
+export interface OperationOrder {
+  kind: Kind;
+  body: object;
+  /** It is an enqueue that may be merged with others. */
+  isIndependent?: boolean;
+}
+
 export interface ClaimOrder extends ClaimRequest {
   waitMs?: number;
   /** Until the claim is known to wait for another one, it lasts at least this long. */
@@ -59,7 +66,7 @@ export interface Methods {
   /** Returns the session's id once the cluster knows it. */
   open(request: { session: Handle }): number;
   close(request: { session: Handle }): void;
-  perform(request: { session: Handle; kind: Kind; body: object }): SessionResponse;
+  perform(request: { session: Handle; order: OperationOrder }): SessionResponse;
   /** Returns the token. Each claim must be withdrawn, however it has ended. */
   claim(request: { session: Handle; claim: Handle; order: ClaimOrder }): number;
   /** Returns false if the cluster says that the claim was lost before. */

@@ -108,9 +108,11 @@ export class Membership implements AsyncDisposable {
     if (!this.#claim || this.#claim.isLost) return;
     const { session } = this.#claim;
     const body = { group: this.group, member: this.member, value: this.#value };
-    await session.bridge.request("perform", { session: session.handle, kind: "update", body }, signal).catch((error: unknown) => {
-      if (reasonOf(error) !== "NOT_MEMBER" && !session.end) throw error;
-    });
+    await session.bridge
+      .request("perform", { session: session.handle, order: { kind: "update", body } }, signal)
+      .catch((error: unknown) => {
+        if (reasonOf(error) !== "NOT_MEMBER" && !session.end) throw error;
+      });
   }
 
   async #join(ifFree: boolean, signal: AbortSignal): Promise<void> {

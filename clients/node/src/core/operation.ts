@@ -1,5 +1,6 @@
 import * as reasons from "../generated/reasons";
 import type { Items, SessionRequest, SessionResponse } from "../generated/messages";
+import type { Merger } from "./merging";
 
 /** The pause before a refused request is sent again. */
 export const RETRY_DELAY_MS = 200;
@@ -27,7 +28,18 @@ export type CoreEvent =
   | { type: "wanted"; claim: Claim; note: string }
   | { type: "items"; items: Items; revision: number };
 
-const GIVING_BACK = new Set<Kind>(["cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed", "postpone"]);
+const GIVING_BACK = new Set<Kind>([
+  "cancel",
+  "release",
+  "resign",
+  "leave",
+  "stop_serving",
+  "give_back",
+  "done",
+  "done_many",
+  "failed",
+  "postpone",
+]);
 
 export class Operation {
   stage: Stage = "ready";
@@ -43,6 +55,11 @@ export class Operation {
   refusal?: { reason: string; message: string };
   /** The claim that a release or a cancel withdraws. */
   target?: Claim;
+  /** This is set while it may be merged with others, and for the operation that they are merged into. */
+  share?: { merger: Merger; queue: string; bytes: number };
+  /** What a merged operation stands for, and the way back. A part has no number, and counts as sent. */
+  parts?: Operation[];
+  whole?: Operation;
 
   constructor(
     readonly kind: Kind,

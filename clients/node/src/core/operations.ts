@@ -1,6 +1,7 @@
 import * as limits from "../generated/limits";
 import * as reasons from "../generated/reasons";
 import type { Membership, SessionAttached, SessionResponse } from "../generated/messages";
+import { COMPLETIONS, ENQUEUES, Merger, takeMerged } from "./merging";
 import { Claim, type ClaimRequest, type CoreEvent, type Ending, type Kind, Operation } from "./operation";
 import { claimKey, RETRY_DELAY_MS, WORKERS_SUFFIX } from "./operation";
 
@@ -17,7 +18,9 @@ export class Operations {
   protected events: CoreEvent[] = [];
   /** The oldest release without any answer, and since when and how often renewals have overtaken it. */
   protected overtaken?: { release: Operation; since: number; renewals: number };
+  protected readonly completions = new Merger(COMPLETIONS);
 
+  readonly #enqueues = new Merger(ENQUEUES);
   #lastSequence = 0;
   /** Both lines wait for numbers, and the first one goes first. */
   #givingBack: Operation[] = [];
@@ -40,9 +43,11 @@ export class Operations {
     return this.events.splice(0);
   }
 
-  submit(kind: Kind, body: object): Operation {
+  /** An independent enqueue has one task with a random name and no guard, and so has nothing to do with any other operation. */
+  submit(kind: Kind, body: object, isIndependent = false): Operation {
     const operation = new Operation(kind, body);
-    this.#start(operation);
+    const merger = kind === "done" ? this.completions : isIndependent ? this.#enqueues : undefined;
+    if (this.hasEnded || !merger?.gather(operation)) this.#start(operation);
     return operation;
   }
 
@@ -93,9 +98,11 @@ export class Operations {
     return true;
   }
 
-  /** Ends an operation in doubt whose caller has gone, before its number holds up the session. */
-  drop(operation: Operation): void {
+  /** Ends an operation in doubt whose caller has gone, before its number holds up the session. Returns that number, or zero. */
+  drop(operation: Operation): number {
     if (operation.stage !== "finished") this.#finish(operation, { outcome: "outcome unknown", reason: "TIMED_OUT" });
+    const { whole } = operation;
+    return whole?.parts?.every(part => part.stage === "finished") ? this.drop(whole) : operation.sequence;
   }
 
   /** Says whether there are claims, and closing the session would do all that is still asked of it. */
@@ -103,16 +110,26 @@ export class Operations {
     return (
       this.hasClaims &&
       [...this.#claims.values()].every(line => line.at(-1)?.stage === "withdrawing") &&
-      [...this.#unnumbered, ...this.#refused, ...this.#unanswered.values()].every(operation => operation.givesBack)
+      this.#pending().every(operation => operation.givesBack)
     );
   }
 
   // ---- For the session ----
 
-  protected takeDue(now: number): Operation[] {
+  /** No operation is unanswered or in doubt. */
+  protected get isQuiet(): boolean {
+    return (
+      this.#unanswered.size === 0 && this.#pending().every(operation => operation.stage !== "ready" || operation.attemptsInDoubt === 0)
+    );
+  }
+
+  /** While new operations are held back, only those that have their numbers are repeated. */
+  protected takeDue(now: number, holdsBackNew: boolean): Operation[] {
     while (this.#refused[0] && this.#refused[0].retryAt <= now) this.#start(this.#refused.shift()!);
-    while (this.#givingBack.length + this.#unnumbered.length > 0 && !this.#isWindowFull()) {
-      const next = (this.#givingBack.shift() ?? this.#unnumbered.shift())!;
+    this.completions.lineUp(now, this.#unanswered.values(), this.#givingBack);
+    this.#enqueues.lineUp(now, this.#unanswered.values(), this.#unnumbered);
+    while (!holdsBackNew && this.#givingBack.length + this.#unnumbered.length > 0 && !this.#isWindowFull()) {
+      const next = takeMerged(this.#givingBack.length > 0 ? this.#givingBack : this.#unnumbered);
       if (next.stage !== "ready") continue;
       next.sequence = ++this.#lastSequence;
       this.#unanswered.set(next.sequence, next);
@@ -171,12 +188,13 @@ export class Operations {
 
   /** Ends everything with the session. Unless a server has confirmed that, requests in flight may still take effect. */
   protected endAll(reason: string, message: string, isConfirmed: boolean): void {
-    const all = [[...this.#claims.values()].flat(), [...this.#unanswered.values()], this.#givingBack, this.#unnumbered, this.#refused];
+    const all = [...this.#claims.values(), this.#pending()].flat();
     this.hasEnded = true;
     this.#claims.clear();
     this.#unanswered.clear();
     [this.#givingBack, this.#unnumbered, this.#refused, this.#timed] = [[], [], [], []];
-    for (const operation of all.flat()) {
+    [this.completions.gathered, this.#enqueues.gathered] = [[], []];
+    for (const operation of all) {
       operation.stage = "finished";
       const ending: Ending = { outcome: operation.sequence !== 0 || operation.target ? "lost" : "not applied", reason, message };
       if (!(operation instanceof Claim)) {
@@ -214,7 +232,9 @@ export class Operations {
     if (!operation) return;
     const isInDoubt = --operation.attemptsInDoubt > 0;
     if (operation === this.overtaken?.release) this.overtaken = undefined;
-    if (operation.isRetriedAfter(reason)) {
+    if (operation.parts && !isInDoubt) {
+      this.#split(now, operation, reason, message);
+    } else if (operation.isRetriedAfter(reason)) {
       this.#retryLater(now, operation, reason, message);
     } else if (reason === "NOT_MEMBER" && operation.target) {
       this.#finish(operation, { outcome: "done" });
@@ -259,6 +279,11 @@ export class Operations {
 
   #firstClaims(): Claim[] {
     return [...this.#claims.values()].map(line => line[0]!);
+  }
+
+  #pending(): Operation[] {
+    const gathered = [...this.completions.gathered, ...this.#enqueues.gathered];
+    return [...this.#unanswered.values(), ...this.#givingBack, ...this.#unnumbered, ...gathered, ...this.#refused];
   }
 
   #start(operation: Operation): void {
@@ -310,13 +335,35 @@ export class Operations {
       if (operation instanceof Claim) return this.cancel(now, operation, { outcome: "not applied", reason });
       // Only giving back does no harm if it takes effect twice.
       if (!operation.givesBack) return this.#finish(operation, { outcome: "outcome unknown", reason, message });
+      if (operation.parts) return; // Only under its number does the server remember how each part has ended.
     }
     this.#unanswered.delete(operation.sequence);
     operation.sequence = 0;
     if (operation instanceof Claim) operation.early = [];
-    if (!operation.givesBack) {
-      operation.retryAt = now + RETRY_DELAY_MS * Math.min(1 + Math.floor(this.#refused.length / limits.SEQUENCE_WINDOW), RETRY_DELAYS_MAX);
+    this.#rest(now, operation);
+  }
+
+  /** One part may be the cause of the refusal, so each tries alone. With an attempt in doubt, that could add a task twice. */
+  #split(now: number, whole: Operation, reason: string, message: string): void {
+    this.#unanswered.delete(whole.sequence);
+    for (const part of whole.parts ?? []) {
+      part.whole = part.share = undefined;
+      if (part.stage === "finished") continue;
+      part.stage = "ready";
+      if (reasons.TRANSIENT.has(reason)) {
+        part.refusal = { reason, message };
+        this.#rest(now, part);
+      } else {
+        this.#start(part);
+      }
     }
+  }
+
+  /** The operation has no number, and goes alone when its time has come. */
+  #rest(now: number, operation: Operation): void {
+    const delays = operation.givesBack ? 1 : Math.min(1 + Math.floor(this.#refused.length / limits.SEQUENCE_WINDOW), RETRY_DELAYS_MAX);
+    operation.retryAt = now + RETRY_DELAY_MS * delays;
+    operation.share = undefined;
     this.#refused.splice(this.#refused.findLastIndex(other => other.retryAt <= operation.retryAt) + 1, 0, operation);
   }
 
@@ -335,7 +382,12 @@ export class Operations {
     if (operation.isReported) return;
     operation.isReported = true;
     if (operation instanceof Claim) this.#setDeadline(operation, Infinity);
-    this.events.push({ type: "ended", operation, ...ending });
+    const { parts, share } = operation;
+    if (!parts || !share) return void this.events.push({ type: "ended", operation, ...ending });
+    for (const [index, part] of parts.entries()) {
+      part.stage = "finished";
+      this.#report(part, ending.outcome === "done" ? share.merger.sort.endingOf(ending, index) : ending);
+    }
   }
 
   #finish(operation: Operation, ending: Ending): void {

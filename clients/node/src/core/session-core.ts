@@ -2,6 +2,7 @@
 //
 // A session is safe for one TTL from the time at which the last answered renewal was sent. After that it is in jeopardy: it may have
 // expired. It has expired for good when a server says so, or after JEOPARDY_MAX_MS.
+import * as limits from "../generated/limits";
 import * as reasons from "../generated/reasons";
 import type { AttachSession, Items, Place, SessionResponse } from "../generated/messages";
 import { type Operation, RETRY_DELAY_MS } from "./operation";
@@ -10,7 +11,13 @@ import { Operations } from "./operations";
 const JEOPARDY_MAX_MS = 45_000;
 
 export type State = "opening" | "safe" | "jeopardy" | "expired" | "closed";
-export type Request = Operation | { kind: "open" } | { kind: "keep_alive" } | { kind: "close" } | { kind: "attach"; body: AttachSession };
+export type Request =
+  | Operation
+  | { kind: "open" }
+  | { kind: "keep_alive" }
+  | { kind: "close" }
+  | { kind: "attach"; body: AttachSession }
+  | { kind: "move"; endpoint: string };
 
 export class SessionCore extends Operations {
   id = 0;
@@ -30,12 +37,15 @@ export class SessionCore extends Operations {
   #renewAt = Infinity;
   #place = { index: 0, revision: 0 };
   #itemParts: Items[] = [];
+  /** New operations are held back until the session is quiet and can move, or until the time is up. */
+  #move?: { endpoint: string; giveUpAt: number };
 
   constructor(
     readonly ttlMs: number,
     private readonly newId: () => number,
   ) {
     super();
+    this.completions.isAllowed = false;
   }
 
   get needsServer(): boolean {
@@ -52,7 +62,9 @@ export class SessionCore extends Operations {
     let deadline = Math.min(this.#attachAt, this.nextWaitEnd());
     if (this.state === "safe") deadline = Math.min(deadline, this.safeUntil);
     else if (this.#isOpen && !this.hasEnded) deadline = Math.min(deadline, this.safeUntil + JEOPARDY_MAX_MS);
-    return this.isAttached && !this.hasEnded ? Math.min(deadline, this.#renewAt, this.nextRetry()) : deadline;
+    return this.isAttached && !this.hasEnded
+      ? Math.min(deadline, this.#renewAt, this.nextRetry(), this.#move?.giveUpAt ?? Infinity)
+      : deadline;
   }
 
   tick(now: number): void {
@@ -71,7 +83,9 @@ export class SessionCore extends Operations {
       this.#isCloseSent = true;
       return [{ kind: "close" }];
     }
-    const requests: Request[] = this.takeDue(now);
+    if (this.#move && now >= Math.min(this.#move.giveUpAt, this.workUntil)) this.#move = undefined;
+    if (this.#move && this.isQuiet) return [{ kind: "move", endpoint: this.#move.endpoint }];
+    const requests: Request[] = this.takeDue(now, this.#move !== undefined);
     if (this.#renewAt <= now) {
       this.#renewAt = now + this.ttlMs / 3;
       requests.push({ kind: "keep_alive" });
@@ -84,7 +98,13 @@ export class SessionCore extends Operations {
     this.isAttached = this.#isCloseSent = false;
     this.#attachAt = at;
     this.#itemParts = [];
+    this.#move = undefined;
     this.onDetached();
+  }
+
+  /** Has the owner attach at the endpoint as soon as that leaves no operation in doubt. If that takes too long, the session stays. */
+  moveWhenQuiet(now: number, endpoint: string): void {
+    if (this.isAttached && !this.hasEnded) this.#move = { endpoint, giveUpAt: now + limits.MOVE_PAUSE_MAX_MS };
   }
 
   /** Ends the session at once. It needs a server until one has confirmed that. */
@@ -142,6 +162,7 @@ export class SessionCore extends Operations {
     } else if (attached) {
       this.isAttached = true;
       this.#renewAt = now;
+      this.completions.isAllowed = attached.may_merge_done === true;
       this.reconcile(attached);
       // A release that fails again and again can cut off the answers to renewals that still reach the server.
       if (this.state === "jeopardy") this.#giveUpIfReleaseIsStuck(now);

@@ -1,4 +1,4 @@
-import { randomUUID } from "node:crypto";
+import { randomInt, randomUUID } from "node:crypto";
 import { checkMs, checkName, checkOptions } from "../checks";
 import { guardOf } from "../claims/grant";
 import { invalid, messageOf, reasonOf, Rejected } from "../errors";
@@ -46,10 +46,20 @@ export const TASK_OPTIONS = ["name", "prefix", "delayMs", "at", "headers"] as co
 export const CALL_OPTIONS = ["ifAbsent", "uniqueForMs", "guard", "signal"] as const;
 const NEW_TASK_FIELDS = ["data", ...TASK_OPTIONS] as const;
 
-/** The tasks of one call start in the order of their names, and names that begin with the time are neighbours among the servers' keys. */
-function randomName(time: string, index: number): string {
+const COUNTS = 2 ** 32;
+let nextCount = randomInt(COUNTS);
+
+/** Returns the first of so many counts. They never wrap around within a call, whose tasks start in the order of their names. */
+function takeCounts(number: number): number {
+  const first = nextCount + number > COUNTS ? 0 : nextCount;
+  nextCount = first + number;
+  return first;
+}
+
+/** The count makes tasks neighbours among the servers' keys. The 72 random bits alone make the name unique, even on a copied machine. */
+function randomName(count: number): string {
   const random = randomUUID();
-  return time + index.toString(16).padStart(2, "0") + random.slice(0, 8) + random.slice(-12);
+  return count.toString(16).padStart(8, "0") + random.slice(0, 8) + random.slice(-10);
 }
 
 /** @internal Retries after lost answers never add a task twice. */
@@ -63,7 +73,7 @@ export async function enqueue<Data>(
   const guard = guardOf(checkOptions(options, CALL_OPTIONS));
   const uniqueForMs = checkMs("uniqueForMs", options.uniqueForMs, limits.TASK_DELAY_MAX_MS);
   const injected = injectedHeaders(runtime);
-  const time = Date.now().toString(16).slice(-8);
+  const firstCount = takeCounts(tasks.length);
   const listed = tasks.map((task, index): WireTask & { task: string; payload: string } => {
     const { name, prefix = "", headers } = checkOptions(task, NEW_TASK_FIELDS);
     if (name === undefined && (options.ifAbsent || uniqueForMs))
@@ -71,7 +81,7 @@ export async function enqueue<Data>(
     if (name !== undefined && prefix) throw invalid("a prefix is for a random name, so a task has either a name or a prefix");
     const payload = payloadOf(queue, codec, task.data);
     return {
-      task: checkName(name ?? prefix + randomName(time, index)),
+      task: checkName(name ?? prefix + randomName(firstCount + index)),
       payload,
       delay_ms: delayOf(task),
       headers: headersOf(runtime, injected, headers),
@@ -93,8 +103,9 @@ export async function enqueue<Data>(
     unique_for_ms: uniqueForMs,
     guards: guard && guardsOf(guard.terms),
   };
+  const isIndependent = !guard && tasks.length === 1 && tasks[0]?.name === undefined;
   try {
-    const { enqueued } = await runtime.perform("enqueue_many", body, options.signal);
+    const { enqueued } = await runtime.perform({ kind: "enqueue_many", body, isIndependent }, options.signal);
     return listed.map(({ task }, index) => ({ name: task, status: (enqueued?.results?.[index] ?? "ENQUEUED") as EnqueueStatus }));
   } catch (error) {
     throw guard && error instanceof Rejected && reasonOf(error) === "GUARD_FAILED" ? guard.refusal() : error;

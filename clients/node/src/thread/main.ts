@@ -58,7 +58,7 @@ const methods: { [M in Method]: (request: RequestOf<M>, caller: Cancellable) => 
       .get(session)
       ?.close()
       .finally(() => sessions.delete(session)),
-  perform: ({ session, kind, body }, caller) => sessionOf(session).perform(kind, body, caller),
+  perform: ({ session, order }, caller) => sessionOf(session).perform(order, caller),
   claim: ({ session, claim, order }, caller) => sessionOf(session).claim(claim, order, caller),
   withdraw: ({ session, claim }) => sessions.get(session)?.withdraw(claim) ?? true,
 

@@ -27,6 +27,7 @@ export class SessionLink {
   /** The operations that go as calls beside the stream, by sequence number. */
   readonly #calls = new Map<number, AbortController>();
   #renewedBesideAt = -Infinity;
+  #soughtLeaderAt = -Infinity;
 
   /** `onChange` is called after each change of the core, and `onRenewing` before a renewal extends its time. */
   constructor(
@@ -44,6 +45,7 @@ export class SessionLink {
       if (request instanceof Operation) this.#operate(request);
       else if (request.kind === "open") this.#open();
       else if (request.kind === "keep_alive") this.#stream?.renew(this.core.id);
+      else if (request.kind === "move") this.#move(request.endpoint);
       // An attach needs a login, which may be refused. The call that closes needs neither.
       else if (request.kind === "close" || this.core.hasEnded) this.#close();
       else this.#attach(request.body);
@@ -128,7 +130,23 @@ export class SessionLink {
     const { signal } = this.#attempt;
     const onFailure = (error: unknown) => void (signal.aborted || this.#onFailure(error, 0));
     this.#stream = new SessionStream(this.cluster, this.failover.server, signal, { onResponses: all => this.#onResponses(all), onFailure });
-    this.#stream.open({ session: this.core.id, attach: { ...body, secret: this.#secret } }).catch(onFailure);
+    const attach = { ...body, secret: this.#secret, can_move: this.cluster.settings.endpoints.length > 1 };
+    this.#stream.open({ session: this.core.id, attach }).catch(onFailure);
+  }
+
+  /** The server has said that the session is so busy that it would be faster at the leader. */
+  async #seekLeader(stream: SessionStream): Promise<void> {
+    if (now() - this.#soughtLeaderAt < limits.MOVE_INTERVAL_MIN_MS) return;
+    this.#soughtLeaderAt = now();
+    const endpoint = await this.cluster.inquiry.findTakerOfBusySessions(stream.server.endpoint);
+    if (endpoint === undefined || this.#stream !== stream) return;
+    this.core.moveWhenQuiet(now(), endpoint);
+    this.onChange();
+  }
+
+  #move(endpoint: string): void {
+    this.failover.moveTo(endpoint);
+    this.reattach(0);
   }
 
   #operate(operation: Operation): void {
@@ -163,8 +181,9 @@ export class SessionLink {
     const [{ core }, stream, time] = [this, this.#stream, now()];
     for (const response of responses) {
       if (this.#stream !== stream) return;
-      const { kept, ended, error } = response;
+      const { kept, ended, error, busy } = response;
       if (kept && !error) this.#onKept(stream!, kept);
+      else if (busy) void this.#seekLeader(stream!);
       else core.onResponse(time, response);
       if (ended && core.needsServer) this.#moveOn(new NoAnswer("it has sent the session away"));
       else if (error && core.needsServer && !core.isAttached) this.#moveOn(new Refusal(error.reason ?? "", error.message ?? ""));

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import type { ClaimOrder, Handle, SessionEvent } from "../bridge/protocol";
+import type { ClaimOrder, Handle, OperationOrder, SessionEvent } from "../bridge/protocol";
 import type { SharedMemory } from "../bridge/shared-memory";
 import { Claim, type CoreEvent, type Ending, type Kind, type Operation, RETRY_DELAY_MS } from "../core/operation";
 import { SessionCore } from "../core/session-core";
@@ -63,7 +63,7 @@ export class Session implements Watched {
       () => this.#advanceSoon(),
       () => this.#tellState(now()),
     );
-    this.intake = new Intake(memory, watchdog, (kind, body, onEnded) => void this.#submit(kind, body, onEnded), tell);
+    this.intake = new Intake(memory, watchdog, (kind, body, onEnded) => void this.#submit({ kind, body }, onEnded), tell);
     this.#advanceSoon();
   }
 
@@ -97,9 +97,9 @@ export class Session implements Watched {
   }
 
   /** An operation that is still in doubt when its caller goes is dropped. */
-  perform(kind: Kind, body: object, caller: Cancellable): Promise<SessionResponse> {
+  perform(order: OperationOrder, caller: Cancellable): Promise<SessionResponse> {
     return new Promise((resolve, reject) => {
-      const operation = this.#submit(kind, body, ending => {
+      const operation = this.#submit(order, ending => {
         cancelTimer();
         if (ending.outcome === "done") resolve(ending.response ?? {});
         else reject(this.#errorOf(ending, operation));
@@ -107,8 +107,7 @@ export class Session implements Watched {
       const giveUp = (error: ConclaveError) => {
         cancelTimer();
         reject(error);
-        this.#core.drop(operation);
-        this.#link.withdraw(operation.sequence);
+        this.#link.withdraw(this.#core.drop(operation));
         this.#advanceSoon();
       };
       const onLate = (triesLeft: number) => {
@@ -163,7 +162,7 @@ export class Session implements Watched {
   consume(body: Consume, caller: Cancellable): Promise<void> {
     return new Promise((resolve, reject) => {
       caller.onCancel = () => reject(cancellation(true, ""));
-      const operation = this.#submit("consume", body, ending => {
+      const operation = this.#submit({ kind: "consume", body }, ending => {
         if (ending.outcome !== "done") return reject(this.#errorOf(ending, operation));
         this.intake.onRegistered({ kind: "consume", body });
         resolve();
@@ -182,8 +181,8 @@ export class Session implements Watched {
     });
   }
 
-  #submit(kind: Kind, body: object, onEnded: (ending: Ending) => void): Operation {
-    const operation = this.#core.submit(kind, body);
+  #submit({ kind, body, isIndependent }: OperationOrder, onEnded: (ending: Ending) => void): Operation {
+    const operation = this.#core.submit(kind, body, isIndependent);
     this.#results.set(operation, onEnded);
     this.#advanceSoon();
     return operation;

@@ -75,6 +75,12 @@ export class Failover {
     this.cluster.outage.isReported = false;
   }
 
+  /** Leaves a server that has not failed for another given one. */
+  moveTo(endpoint: string): void {
+    this.#turnTo(this.#order.indexOf(endpoint));
+    this.server = { endpoint };
+  }
+
   /** Moves to the next server, and returns how long to wait before trying it. */
   onFailure(server: Server, cause: unknown): number {
     const { outage, settings } = this.cluster;

@@ -12,6 +12,8 @@ export interface Identity {
   voterId: string;
   /** The former leader, if it has been silent since this server learned of the new one. */
   replacedLeaderId: string;
+  /** It is the leader, and has time to spare. */
+  takesBusySessions: boolean;
 }
 
 export function identityOf(answer: unknown): Identity {
@@ -22,5 +24,6 @@ export function identityOf(answer: unknown): Identity {
     voters: typeof fields.voters === "number" ? fields.voters : 0,
     voterId: textOf(fields.voter_id),
     replacedLeaderId: textOf(fields.replaced_leader_id),
+    takesBusySessions: fields.takes_busy_sessions === true,
   };
 }

@@ -6,10 +6,12 @@ import * as limits from "../generated/limits";
 import { after, now } from "../time";
 import type { Cluster } from "./cluster";
 import { shuffled } from "./dialer";
+import type { Identity } from "./identity";
 
 /** What is known of one endpoint. Each time is that at which a question was sent. */
 interface Report {
-  isBeingAsked: boolean;
+  /** The open question. Its answer is undefined unless the endpoint has a leader of the chosen cluster. */
+  question?: Promise<Identity | undefined>;
   askedAt: number;
   silentSince?: number;
   /** This is set only if the last answer said so, and the endpoint has not failed since. */
@@ -67,6 +69,15 @@ export class Inquiry {
     return best.endpoint;
   }
 
+  /** Asks the other given endpoints, and returns the first that takes busy sessions. */
+  findTakerOfBusySessions(current: string): Promise<string | undefined> {
+    const others = this.cluster.settings.endpoints.filter(endpoint => endpoint !== current);
+    return new Promise(resolve => {
+      const questions = others.map(endpoint => this.#ask(endpoint).then(answer => answer?.takesBusySessions && resolve(endpoint)));
+      void Promise.all(questions).then(() => resolve(undefined));
+    });
+  }
+
   /** Says whether another server has said that this one was replaced. It asks one if it is time for that. */
   #isReplacedLeader(endpoint: string, since: number): boolean {
     // An answer that is as slow as the last one is no reason to ask anybody.
@@ -86,7 +97,7 @@ export class Inquiry {
 
   #forgetOldReports(): void {
     for (const [endpoint, report] of this.#reports) {
-      if (!report.isBeingAsked && now() - report.askedAt > limits.INQUIRY_MEMORY_MS) this.#reports.delete(endpoint);
+      if (!report.question && now() - report.askedAt > limits.INQUIRY_MEMORY_MS) this.#reports.delete(endpoint);
     }
   }
 
@@ -96,29 +107,32 @@ export class Inquiry {
     this.#askedAt = now();
     this.#forgetOldReports();
     const learned = this.#otherGivenSilentSince(suspect) < Infinity ? this.cluster.members.learned : [];
-    const free = [...this.cluster.settings.endpoints, ...learned].filter(
-      each => each !== suspect && !this.#reports.get(each)?.isBeingAsked,
-    );
+    const free = [...this.cluster.settings.endpoints, ...learned].filter(each => each !== suspect && !this.#reports.get(each)?.question);
     this.#unasked = this.#unasked.filter(each => free.includes(each));
     if (this.#unasked.length === 0) this.#unasked = shuffled(free);
     const next = this.#unasked.shift();
     if (next) void this.#ask(next);
   }
 
-  async #ask(endpoint: string): Promise<void> {
-    const { choice, settings } = this.cluster;
-    const askedAt = now();
+  /** Callers share the one question that may be open to an endpoint. */
+  #ask(endpoint: string): Promise<Identity | undefined> {
     const earlier = this.#reports.get(endpoint);
+    if (earlier?.question) return earlier.question;
+    const askedAt = now();
     const silentSince = earlier?.silentSince ?? askedAt;
-    this.#reports.set(endpoint, { ...earlier, isBeingAsked: true, askedAt, silentSince });
+    const question = this.#identify(endpoint, askedAt, silentSince);
+    this.#reports.set(endpoint, { ...earlier, question, askedAt, silentSince });
+    return question;
+  }
+
+  async #identify(endpoint: string, askedAt: number, silentSince: number): Promise<Identity | undefined> {
+    const { choice, settings } = this.cluster;
     const answer = await this.cluster.identify(endpoint, settings.attemptMs).catch(() => undefined);
-    const report: Report = { isBeingAsked: false, askedAt, replacedLeaderId: answer?.replacedLeaderId };
-    if (!answer) {
-      report.silentSince = silentSince;
-    } else if (answer.hasLeader && choice.mayUse(answer.cluster)) {
-      report.hadLeaderAt = askedAt;
-      if (settings.endpoints.includes(endpoint)) choice.voterIds.set(endpoint, answer.voterId);
-    }
+    const report: Report = { askedAt, replacedLeaderId: answer?.replacedLeaderId, silentSince: answer ? undefined : silentSince };
     this.#reports.set(endpoint, report);
+    if (!answer?.hasLeader || !choice.mayUse(answer.cluster)) return undefined;
+    report.hadLeaderAt = askedAt;
+    if (settings.endpoints.includes(endpoint)) choice.voterIds.set(endpoint, answer.voterId);
+    return answer;
   }
 }
