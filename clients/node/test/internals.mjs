@@ -6,6 +6,7 @@ export { SessionCore } from "../src/core/session-core";
 export { SessionRequestTable, SessionResponseTable } from "../src/generated/messages";
 export { validate } from "../src/queues/codecs";
 export { settingsOf } from "../src/settings/settings";
+export { tasksAhead } from "../src/thread/prefetcher";
 export { failureOf, failureOfStream, NoAnswer, Refusal } from "../src/transport/failures";
 export { Failover, Outage } from "../src/transport/failover";
 export { identityOf } from "../src/transport/identity";

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 import { codecs, makeTask, Postpone, RetryAfter, Service, TaskDead } from "conclave-client";
+import { tasksAhead } from "../build/internals.js";
 import { blockUntil, gate, sharedCluster, until } from "./support.mjs";
 
 const shared = sharedCluster();
@@ -103,6 +104,27 @@ test("a handler that exceeds its time has failed, even if it never stops", async
   queue.work({ runMaxMs: 20 }, task => new Promise(() => (signal = task.signal)));
   await assert.rejects((await queue.enqueue()).result(), { reason: "TASK_DEAD", error: "it ran longer than runMaxMs" });
   assert.equal(signal.reason.reason, "TIMED_OUT");
+});
+
+test("the event loop turns between handlers that compute", async t => {
+  const queue = await queueOf(shared.connect(t), "backlog");
+  const tasks = await queue.enqueueMany(Array.from({ length: 24 }, () => ({ data: 0 })));
+  let [inRow, most] = [0, 0];
+  const timer = setInterval(() => (inRow = 0), 1);
+  t.after(() => clearInterval(timer));
+  queue.work({ atOnce: 8 }, () => {
+    most = Math.max(most, ++inRow);
+    const endAt = performance.now() + 10;
+    blockUntil(() => performance.now() > endAt);
+  });
+  await Promise.all(tasks.map(task => task.result()));
+  assert.ok(most <= 2, `${most} handlers ran in a row`);
+});
+
+test("a worker fetches about 20 ms of work ahead, and changes that rarely", () => {
+  const ahead = (handlers, present, perSecond) => tasksAhead(handlers, present, perSecond, 1000);
+  assert.deepEqual([ahead(8, 0, 100), ahead(8, 0, 400), ahead(8, 0, 1e6), ahead(900, 0, 1e6)], [0, 8, 24, 100]);
+  assert.deepEqual([ahead(8, 24, 400), ahead(8, 24, 300), ahead(8, 24, 0)], [24, 8, 0]);
 });
 
 test("a handler that computes learns from its checks that its time is up", async t => {

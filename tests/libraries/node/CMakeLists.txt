@@ -33,7 +33,7 @@ set_tests_properties(${long_tests} ${nightly_tests} PROPERTIES LABELS interop TI
 # CI has time only for these classes, so any other is nightly. clients/conformance/README.md says why some have no scenario for Node.
 set(long_classes Causes CutOffServer Faults Keys Logins Obstacles Primitives Results Sickness Tls)
 set(nightly_classes ${conformance_classes})
-list(REMOVE_ITEM nightly_classes ${long_classes} Judge Path Prefetch Proxies Refusals)
+list(REMOVE_ITEM nightly_classes ${long_classes} Judge Path Proxies Refusals)
 foreach(tier long nightly)
   set(others ${conformance_classes})
   list(REMOVE_ITEM others ${${tier}_classes})

@@ -36,7 +36,7 @@ const calls = new Caller(cluster);
 function sessionOf(handle: Handle): Session {
   let session = sessions.get(handle);
   if (!session) {
-    session = new Session({ cluster, memory, watchdog, program }, event => post({ type: "session", session: handle, event }));
+    session = new Session({ cluster, calls, memory, watchdog, program }, event => post({ type: "session", session: handle, event }));
     sessions.set(handle, session);
   }
   return session;

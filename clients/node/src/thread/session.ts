@@ -7,15 +7,17 @@ import { type ConclaveError, errorOfKind, type ErrorKind, NotApplied, UnknownOut
 import type { Consume, SessionResponse } from "../generated/messages";
 import * as reasons from "../generated/reasons";
 import { after, deadlineAt, now } from "../time";
-import { cancellation } from "../transport/caller";
+import { type Caller, cancellation } from "../transport/caller";
 import type { Cluster } from "../transport/cluster";
 import { Changes, deferred, ignore, within } from "../waiting";
 import { Intake } from "./intake";
+import { Prefetcher } from "./prefetcher";
 import { SessionLink } from "./session-link";
 import type { Watchdog, Watched } from "./watchdog";
 
 export interface Surroundings {
   cluster: Cluster;
+  calls: Caller;
   memory: SharedMemory;
   watchdog: Watchdog;
   /** For the session's description. */
@@ -36,6 +38,7 @@ function newSessionId(): number {
 export class Session implements Watched {
   readonly intake: Intake;
   readonly #cluster: Cluster;
+  readonly #calls: Caller;
   readonly #watchdog: Watchdog;
   readonly #core: SessionCore;
   readonly #link: SessionLink;
@@ -49,10 +52,11 @@ export class Session implements Watched {
   #cancelTimer = ignore;
 
   constructor(
-    { cluster, memory, watchdog, program }: Surroundings,
+    { cluster, calls, memory, watchdog, program }: Surroundings,
     private readonly tell: (event: SessionEvent) => void,
   ) {
     this.#cluster = cluster;
+    this.#calls = calls;
     this.#watchdog = watchdog;
     this.#core = new SessionCore(cluster.settings.ttlMs, newSessionId);
     // If a renewal is late, the work must first learn that its time was up.
@@ -75,7 +79,7 @@ export class Session implements Watched {
     // Timers may stand still while the machine is suspended.
     if (now() >= this.#timerAt) this.#advanceSoon();
     if (this.#core.hasEnded) return;
-    this.intake.adjust();
+    this.intake.onTick();
     this.#link.renewBesideBusyStream();
   }
 
@@ -164,7 +168,7 @@ export class Session implements Watched {
       caller.onCancel = () => reject(cancellation(true, ""));
       const operation = this.#submit({ kind: "consume", body }, ending => {
         if (ending.outcome !== "done") return reject(this.#errorOf(ending, operation));
-        this.intake.onRegistered({ kind: "consume", body });
+        this.intake.onRegistered({ kind: "consume", body, prefetcher: Prefetcher.of(this.#calls, body) });
         resolve();
       });
     });

@@ -19,6 +19,7 @@ import { now } from "../time";
 import { ignore, onAbort, within } from "../waiting";
 import { bytesOf } from "../wire/json";
 import type { Run } from "./runner";
+import { dueTurn } from "./turns";
 import { Verdict } from "./verdicts";
 
 /** A handler that has exceeded its time limit gets this long to end. Then the worker goes on without it. */
@@ -168,10 +169,14 @@ export abstract class Worker {
     const { bridge } = this.runtime;
     const value = item.large ? await this.valueOf(assignment, item) : bytesOf(item.value);
     const isTooLate = () => assignment.isCalledOff || session.end !== undefined || this.run.draining.aborted;
-    for (bridge.poll(); !isTooLate() && !session.mayWork; bridge.poll()) {
-      await session.changes.until(() => isTooLate() || session.mayWork, Infinity, this.run.draining);
+    const isDecided = () => isTooLate() || session.mayWork;
+    for (;;) {
+      const turn = dueTurn();
+      if (!turn) bridge.poll();
+      if (!turn && isDecided()) break;
+      await (turn ?? session.changes.until(isDecided, Infinity, this.run.draining));
     }
-    // If the event loop was blocked, the library's thread may have returned the task.
+    // The library's thread may have returned the task, because it was fetched ahead or the event loop was blocked.
     if (!value || isTooLate() || (offer && !bridge.memory?.settle(offer))) return { type: "interrupted" };
 
     const { areTasks, ridesOut } = this.terms;
