@@ -135,7 +135,7 @@ func TestAStopKeepsToItsGraceAndReleasesNothingThatRuns(t *testing.T) {
 		return must(client.DescribeQueue(ctx, name)).Waiting == 1 && must(client.Leader(ctx, name+"-e")) == nil
 	})
 	equal(t, collect(client.QueueTasks(ctx, name))[0].Attempts, 0)
-	eventually(t, "that is logged", func() bool { return logged("its task is given back") == 1 })
+	eventually(t, "that is logged", func() bool { return logged("its task is not reported as done") == 1 })
 }
 
 func TestAServiceRefusesMistakes(t *testing.T) {

@@ -27,8 +27,7 @@ INTERRUPTED = Outcome(was_interrupted=True)
 def returned_too_late(grant: Grant) -> Outcome:
     """Judges a function that has returned after it was told to stop."""
     if grant.task_key and not grant.is_completing and not grant.has_timed_out:
-        log.warning("Conclave: the function for %r returned after it was told to stop, so the task is given back and may run again",
-                    grant.task_key)
+        log.warning("Conclave: the function for %r returned after it was told to stop, so the task is not reported as done", grant.task_key)
     return INTERRUPTED
 
 

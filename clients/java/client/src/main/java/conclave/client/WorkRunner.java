@@ -462,7 +462,7 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
     if (failure == null ? grant.wasToldToStop : grant.explains(failure)) {
       if (failure == null && grant.taskKey != null && !grant.isCompleting) {
         LOG.log(WARNING, "Conclave: the work on '" + unit.id.key()
-            + "' returned after it was told to stop, so the task is given back and may run again");
+            + "' returned after it was told to stop, so the task is not reported as done");
       }
       return giveBack(unit);
     }
