@@ -49,7 +49,8 @@ void MoveCaller::begin_call(Instant now, Name& name, size_t side, Region& region
   const bool may_write = space != nullptr && !space->is_closed;
   if (name.value.empty() || (may_write && random_.chance(1, name.ended_in || name.is_cancelled ? 12 : 60))) {
     if (!may_write) return;
-    name = {.task = name.task, .value = fmt::format("value {}", ++last_number_)};
+    const uint64_t cancels = name.cancels + (name.is_cancelled ? 1 : 0);
+    name = {.task = name.task, .value = fmt::format("{} {}", cancels, ++last_number_), .cancels = cancels};
     etcdserverpb::PutRequest put;
     put.set_key(coordination::item_key(kMovingQueue, name.task));
     put.set_value(name.value);

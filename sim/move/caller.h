@@ -30,7 +30,8 @@ class MoveCaller {
   enum class Action : uint8_t { kPut, kCancel, kAsk };
   struct Name {
     std::string task;
-    std::string value;  // of the latest put; empty before the first
+    std::string value;  // of the latest put, or empty before the first: `cancels`, a space, and a number
+    uint64_t cancels = 0;
     bool is_cancelled = false;
     bool has_died = false;
     std::optional<size_t> ended_in;  // the cluster that first reported an ending

@@ -112,7 +112,9 @@ void MoveClient::work_on(Instant now, Claim& claim, uint64_t mean_steps) {
 
 void MoveClient::work_on_items(Instant now, Region* region) {
   for (const auto& [name, item] : std::map(items_.owned())) {
-    const std::string resource = coordination::item_key(job_ == Job::kPool ? kMovingPool : kMovingQueue, name);
+    std::string resource = coordination::item_key(job_ == Job::kPool ? kMovingPool : kMovingQueue, name);
+    // A put after a cancel makes another task, which may start before the cancelled one's worker has heard of it.
+    if (job_ != Job::kPool) resource += " " + item.value.substr(0, item.value.find(' '));
     use(resource, item.token, job_ == Job::kPool ? kPoolDelay : Duration());
     if (job_ == Job::kPool ? !items_.is_recalled(name) : !random_.chance(1, 60)) continue;
     uses_.erase(fmt::format("{} {}", resource, item.token));
