@@ -5,7 +5,10 @@
 
 #include <fmt/format.h>
 
+#include "base/bytes.h"
+#include "base/feature_levels.h"
 #include "base/key_layout.h"
+#include "keyspace/tables/feature_record.h"
 
 namespace conclave::sim {
 
@@ -18,6 +21,10 @@ EndingCheck::Truth& EndingCheck::change(const Name& name, LogIndex index) {
 void EndingCheck::on_step(const QueueHistory::Step& step) {
   using enum QueueHistory::Author;
   const LogIndex index = step.command.index;
+  for (const NodeCheck::RecordChange& record : step.command.records) {
+    if (record.key == keyspace::kFeatureLevelRecordKey)
+      can_mark_dead_letters_ = ByteReader(record.value).varint() >= kEndRecordsFeatureLevel;
+  }
   for (const auto& [name, task] : step.deleted) {
     Truth& truth = change(name, index);
     const bool is_done = step.author == kSession || step.author == kEtcdClient;
@@ -27,6 +34,8 @@ void EndingCheck::on_step(const QueueHistory::Step& step) {
   }
   for (const auto& [name, before] : step.put) {
     Truth& truth = change(name, index);
+    // The leader cannot store that this task supersedes the dead letter, so a compaction makes that count again.
+    if (truth.phase == Phase::kDead && !can_mark_dead_letters_) truth.has_unmarked_dead_letter = true;
     truth.phase = step.stopped.contains(name) ? Phase::kStopping : Phase::kLive;
     if (!name.first.ends_with(kDeadSide) || step.stopped.contains(name)) continue;
     const Name origin(name.first.substr(0, name.first.size() - kDeadSide.size()), name.second);
@@ -41,7 +50,8 @@ bool EndingCheck::allows(const Truth& truth, const std::optional<v1::TaskDescrip
   const bool has_ended = truth.phase != Phase::kLive && truth.phase != Phase::kStopping;
   switch (task->state()) {
     case v1::DEAD:
-      return truth.phase == Phase::kDead || (has_ended && truth.has_users_dead_letter);
+      return truth.phase == Phase::kDead ||
+             (has_ended && (truth.has_users_dead_letter || truth.has_unmarked_dead_letter));
     case v1::DONE:
       return truth.phase == Phase::kDone || (has_ended && truth.was_ever_done && task->result_state() == v1::NO_RESULT);
     default:

@@ -33,6 +33,7 @@ class EndingCheck {
     Phase phase = Phase::kAbsent;
     bool was_ever_done = false;          // the name may be remembered, whatever a plain put has done with it since
     bool has_users_dead_letter = false;  // which is no ending of any task
+    bool has_unmarked_dead_letter = false;
   };
 
   [[nodiscard]] Truth& change(const Name& name, LogIndex index);
@@ -40,6 +41,7 @@ class EndingCheck {
 
   const QueueHistory& history_;
   std::map<Name, std::vector<Truth>> truths_;
+  bool can_mark_dead_letters_ = true;
   uint64_t reported_death_count_ = 0;
   uint64_t stop_count_ = 0;
 };
