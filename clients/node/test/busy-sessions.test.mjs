@@ -34,6 +34,17 @@ test("headers and results count towards the size of a merged operation", () => {
   );
 });
 
+test("enqueues keep the order of their calls", () => {
+  const core = attachedCore();
+  for (const task of ["create-1", "bill-2", "create-3"]) enqueue(core, { task });
+  core.submit("enqueue_many", { queue: "mail", tasks: [{ task: "named" }] });
+  enqueue(core, { task: "create-4" });
+  assert.deepEqual(
+    core.takeRequests(0).map(({ body }) => body.tasks.map(({ task }) => task).join()),
+    ["create-1", "bill-2,create-3", "named", "create-4"],
+  );
+});
+
 test("gathered completions go singly if the latest attach does not allow more", () => {
   const core = attachedCore();
   core.attach(0);

@@ -12,10 +12,13 @@ export interface Sort<Body> {
   partsMax: number;
   /** Estimates what the part adds to the server's command. */
   sizeOf(body: Body): number;
+  mayFollow(earlier: Body, later: Body): boolean;
   merge(queue: string, bodies: Body[]): Operation;
   /** Turns the success of a merged operation into the ending of one part. */
   endingOf(whole: Ending, index: number): Ending;
 }
+
+const nameOf = ({ tasks }: EnqueueMany): Buffer => Buffer.from(tasks?.[0]?.task ?? "");
 
 /** Each has one task with a random name, and no guard or condition. */
 export const ENQUEUES: Sort<EnqueueMany> = {
@@ -27,6 +30,8 @@ export const ENQUEUES: Sort<EnqueueMany> = {
     for (const { name = "", value = "" } of headers) size += Buffer.byteLength(name + value) + HEADER_OVERHEAD_BYTES;
     return size;
   },
+  // The tasks of one operation start in the order of their names, which for two prefixes need not be that of the calls.
+  mayFollow: (earlier, later) => Buffer.compare(nameOf(earlier), nameOf(later)) <= 0,
   merge: (queue, bodies) => new Operation("enqueue_many", { queue, tasks: bodies.flatMap(body => body.tasks ?? []) }),
   endingOf: ({ response }, index) => ({
     outcome: "done",
@@ -39,12 +44,13 @@ export const COMPLETIONS: Sort<Done> = {
   partsMax: limits.MERGED_DONES_MAX,
   sizeOf: ({ queue = "", task = "", result = "" }) =>
     Buffer.byteLength(result, "base64") + 5 * Buffer.byteLength(queue + task) + PART_OVERHEAD_BYTES,
+  mayFollow: () => true,
   merge(queue, bodies) {
     const tasks = bodies.map(({ task, token, result, result_too_large }) => ({ task, token, result, result_too_large }));
     return new Operation("done_many", { queue, tasks } satisfies DoneMany);
   },
   endingOf({ response }, index) {
-    const { revision, results } = response?.tasks_ended ?? {};
+    const { revision, results } = response?.task_ended ?? {};
     const result = results?.[index];
     if (result === "TASK_NOT_OWNED") return { outcome: "rejected", reason: "NOT_OWNER", message: "the session no longer owns the task" };
     return { outcome: "done", response: { task_ended: { revision, again: result === "TASK_RUNS_AGAIN" } } };
@@ -68,12 +74,16 @@ export class Merger {
     return true;
   }
 
-  /** Moves all gathered operations to the line, by queue, unless enough are under way. One that rests after a refusal does not count. */
-  lineUp(now: number, unanswered: Iterable<Operation>, line: Operation[]): void {
+  /** One that rests after a refusal does not count as under way. */
+  lineUpIfRoom(now: number, unanswered: Iterable<Operation>, line: Operation[]): void {
     if (this.gathered.length === 0) return;
     let underWay = 0;
     for (const { share, retryAt } of unanswered) if (share?.merger === this && retryAt <= now) underWay++;
-    if (this.isAllowed && underWay >= this.sort.underWayMax) return;
+    if (!this.isAllowed || underWay < this.sort.underWayMax) this.lineUp(line);
+  }
+
+  /** Moves all gathered operations to the line, by queue. */
+  lineUp(line: Operation[]): void {
     const byQueue = new Map<string | undefined, Operation[]>();
     for (const operation of this.gathered.splice(0)) {
       const queue = this.isAllowed ? operation.share?.queue : undefined;
@@ -97,6 +107,7 @@ export function takeMerged(line: Operation[]): Operation {
   for (const next of line) {
     if (next.share?.merger !== merger || next.share.queue !== queue) break;
     if (parts.length === merger.sort.partsMax || bytes + next.share.bytes > limits.MERGED_BYTES_MAX) break;
+    if (!merger.sort.mayFollow(parts.at(-1)!.body, next.body)) break;
     taken++;
     if (next.stage !== "ready") continue;
     parts.push(next);

@@ -47,7 +47,10 @@ export class Operations {
   submit(kind: Kind, body: object, isIndependent = false): Operation {
     const operation = new Operation(kind, body);
     const merger = kind === "done" ? this.completions : isIndependent ? this.#enqueues : undefined;
-    if (this.hasEnded || !merger?.gather(operation)) this.#start(operation);
+    if (!this.hasEnded && merger?.gather(operation)) return operation;
+    // The tasks of a caller that does not await each enqueue stay in order.
+    if (kind.startsWith("enqueue")) this.#enqueues.lineUp(this.#unnumbered);
+    this.#start(operation);
     return operation;
   }
 
@@ -126,8 +129,8 @@ export class Operations {
   /** While new operations are held back, only those that have their numbers are repeated. */
   protected takeDue(now: number, holdsBackNew: boolean): Operation[] {
     while (this.#refused[0] && this.#refused[0].retryAt <= now) this.#start(this.#refused.shift()!);
-    this.completions.lineUp(now, this.#unanswered.values(), this.#givingBack);
-    this.#enqueues.lineUp(now, this.#unanswered.values(), this.#unnumbered);
+    this.completions.lineUpIfRoom(now, this.#unanswered.values(), this.#givingBack);
+    this.#enqueues.lineUpIfRoom(now, this.#unanswered.values(), this.#unnumbered);
     while (!holdsBackNew && this.#givingBack.length + this.#unnumbered.length > 0 && !this.#isWindowFull()) {
       const next = takeMerged(this.#givingBack.length > 0 ? this.#givingBack : this.#unnumbered);
       if (next.stage !== "ready") continue;
