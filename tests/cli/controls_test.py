@@ -67,7 +67,7 @@ class Queues(OnOneServer):
         self.conclave("queue", "done", self.json("queue", "take", "q")["ticket"])
         self.assertEqual(json.loads(self.put("a", "--if-absent", "-o", "json", code=FALSE).stdout)["result"], "RECENTLY_DONE")
         self.assertIn("done;", self.conclave("queue", "show", "q", "a"))
-        self.assertRegex(self.conclave("queue", "put", "q", "value", "--prefix", "acme:"), "^acme:[0-9a-f]{16}\n$")
+        self.assertRegex(self.conclave("queue", "put", "q", "value", "--prefix", "acme:"), "^acme:[0-9a-f]{24}\n$")
 
     def test_a_postponed_task_spends_no_attempt(self):
         self.conclave("queue", "set", "q", "--attempts", "1")

@@ -225,7 +225,7 @@ constexpr auto kStorageTable = std::to_array<StorageRow>({
     {"YY---", "it becomes a voter after it was added", votes_once_added},
     {"YY---", "as a spare, it replaces a voter", replaces_a_voter_as_a_spare},
 
-    {"YYY--", "/readyz passes", [](StorageState state) { return passes(state, "/readyz"); }},
+    {"YYYY-", "/readyz passes while it is not behind", [](StorageState state) { return passes(state, "/readyz"); }},
     {"YYYY-", "/health passes", [](StorageState state) { return passes(state, "/health"); }},
     {"YYYY-", "gRPC's health check passes", [](StorageState state) { return ReportingCluster(state).is_serving(); }},
     {"YYYY-", "etcdctl endpoint health passes", [](StorageState state) { return ReportingCluster(state).answers_etcdctl(); }},
