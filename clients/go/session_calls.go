@@ -24,12 +24,13 @@ var paths = func() map[string]string {
 		"election": {"campaign", "resign"},
 		"group":    {"join", "update", "leave"},
 		"pool":     {"serve", "stop_serving", "give_back"},
-		"queue":    {"consume", "done", "done_many", "failed", "postpone", "enqueue", "enqueue_many"},
+		"queue":    {"consume", "done", "failed", "postpone", "enqueue", "enqueue_many"},
 	} {
 		for _, kind := range kinds {
 			paths[kind] = "/v1/" + service + "/" + kind
 		}
 	}
+	paths["done_many"] = paths["done"]
 	return paths
 }()
 

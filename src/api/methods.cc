@@ -270,7 +270,6 @@ std::vector<Method> make_methods() {
 
       {"/conclave.v1.Queues/Consume", kOperationHandler, needs::consume, kCoordination},
       {"/conclave.v1.Queues/Done", kOperationHandler, needs::nothing, kCoordination},
-      {"/conclave.v1.Queues/DoneMany", kOperationHandler, needs::nothing, kCoordination},
       {"/conclave.v1.Queues/Failed", kOperationHandler, needs::nothing, kCoordination},
       {"/conclave.v1.Queues/Postpone", kOperationHandler, needs::nothing, kCoordination},
       {"/conclave.v1.Queues/Enqueue", kOperationHandler, needs::user, kCoordination},

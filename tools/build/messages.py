@@ -139,7 +139,7 @@ def go_reader(schema: Schema, name: str) -> list[str]:
             statement = f"{holder}.read(r.message())"
         elif field.label == "repeated":
             statement = f"{target} = append({target}, {value})"
-            statement = f"r.numbers(func(n uint64) {{ {statement} }})" if is_varint else statement
+            statement = f"r.numbers(func(n uint64) {{\n\t\t\t\t{statement}\n\t\t\t}})" if is_varint else statement
         else:
             statement = f"{target} = {value}"
         lines += [f"\t\tcase {field.number}:", f"\t\t\t{statement}"]

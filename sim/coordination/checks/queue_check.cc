@@ -102,7 +102,7 @@ void QueueCheck::note_taken(int64_t session, const v1::TasksTaken& taken) {
   }
 }
 
-void QueueCheck::note_tasks_ended(int64_t session, const v1::SessionRequest& request, const v1::TasksEnded& ended) {
+void QueueCheck::note_tasks_ended(int64_t session, const v1::SessionRequest& request, const v1::TaskEnded& ended) {
   const auto merged = merged_completions_.find({session, request.sequence()});
   for (int at = 0; at < request.done_many().tasks_size(); ++at) {
     const v1::DoneTask& task = request.done_many().tasks(at);

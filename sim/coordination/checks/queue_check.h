@@ -28,7 +28,7 @@ class QueueCheck {
 
   // ---- Worker actions ----
   void note_taken(int64_t session, const v1::TasksTaken& taken);
-  void note_tasks_ended(int64_t session, const v1::SessionRequest& request, const v1::TasksEnded& ended);
+  void note_tasks_ended(int64_t session, const v1::SessionRequest& request, const v1::TaskEnded& ended);
   // These record that a worker starts and stops working on a task. `owner` must stay alive in between.
   void note_work_started(const std::string& queue, const std::string& task, int64_t token, int64_t session,
                          const OwnershipBeliefs::ClientView& owner);

@@ -45,8 +45,8 @@ struct QueueChecks {
     if (response.has_items()) attachments.note_items(response.items());
     const v1::SessionRequest* const request = history.find_request(session, response.sequence());
     if (response.has_enqueued() && request != nullptr) enqueues.note_enqueued(session, *request, response.enqueued());
-    if (response.has_tasks_ended() && request != nullptr)
-      ownership.note_tasks_ended(session, *request, response.tasks_ended());
+    if (response.has_task_ended() && request != nullptr && request->has_done_many())
+      ownership.note_tasks_ended(session, *request, response.task_ended());
   }
   void check_delays_end(const ServiceTime& service) const {
     delays.check_delays_end(service);

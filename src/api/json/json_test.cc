@@ -445,7 +445,7 @@ TEST_F(JsonTest, WhatHappensToASessionIsLines) {
   FakeHttp events(cluster_, "/v1/session/events", identity);
   EXPECT_EQ(events.lines(), 1);
   EXPECT_TRUE(events.body.starts_with(R"({"result":{"session":"7","place":{)")) << events.body;
-  EXPECT_TRUE(events.body_contains(R"("attached":{"ttl_ms":"10000"}}})")) << events.body;
+  EXPECT_TRUE(events.body_contains(R"("attached":{"ttl_ms":"10000","may_merge_done":true}}})")) << events.body;
   FakeHttp observe(cluster_, "/v1/election/observe", R"({"name":"e"})");
   EXPECT_TRUE(observe.body.starts_with(R"({"result":{"name":"e","mod_revision":"1","first":true}})")) << observe.body;
   FakeHttp candidates(cluster_, "/v1/election/observe", R"({"name":"e","candidates":true})");

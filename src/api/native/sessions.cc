@@ -222,7 +222,10 @@ class OperationCall final : public SessionCall {
     const auto part = [&](std::string_view name) -> const protobuf::Message& {
       return from->GetReflection()->GetMessage(*from, form.FindFieldByName(std::string(name)));
     };
-    const protobuf::FieldDescriptor& operation = *form.FindFieldByNumber(kOperationField);
+    const protobuf::FieldDescriptor* const chosen =
+        form.oneof_decl_count() == 0 ? nullptr
+                                     : from->GetReflection()->GetOneofFieldDescriptor(*from, form.oneof_decl(0));
+    const protobuf::FieldDescriptor& operation = chosen != nullptr ? *chosen : *form.FindFieldByNumber(kOperationField);
     const protobuf::FieldDescriptor* const to = request().GetDescriptor()->FindFieldByName(operation.name());
     request().GetReflection()->MutableMessage(&request(), to)->CopyFrom(part(operation.name()));
     v1::SessionIdentity identity;

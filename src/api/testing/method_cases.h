@@ -32,7 +32,7 @@ inline const std::vector<Case> kOperationCases = {
     {"Pools/GiveBack", "give_back { pool: '$name' item: '$leaf' token: $token }"},
     {"Queues/Consume", "consume { queues: '$name' capacity: 5 }"},
     {"Queues/Done", "done { queue: '$name' task: '$leaf' token: $token }"},
-    {"Queues/DoneMany", "done_many { queue: '$name' tasks { task: '$leaf' token: $token } }"},
+    {"Queues/Done", "done_many { queue: '$name' tasks { task: '$leaf' token: $token } }"},
     {"Queues/Postpone", "postpone { queue: '$name' task: '$leaf' token: $token delay_ms: 5 }"},
     {"Queues/Failed", "failed { queue: '$name' task: '$leaf' token: $token do_not_retry: true }"},
     {"Queues/Enqueue", "enqueue { queue: '$name' task: '$leaf' }"},

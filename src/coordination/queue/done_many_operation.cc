@@ -24,7 +24,7 @@ bool is_owned_by(const keyspace::View& view, ByteView owner_key, SessionId sessi
 
 v1::SessionResponse tasks_ended(const keyspace::View& view, const std::vector<uint8_t>& results) {
   v1::SessionResponse out;
-  v1::TasksEnded& ended = *out.mutable_tasks_ended();
+  v1::TaskEnded& ended = *out.mutable_task_ended();
   ended.set_revision(view.revision().value());
   for (const uint8_t result : results) ended.add_results(static_cast<v1::DoneResult>(result));
   return out;

@@ -344,10 +344,8 @@ inline std::string describe(const v1::SessionResponse& response) {
     case ResponseKind::kConsuming:
       return out + " consuming";
     case ResponseKind::kTaskEnded:
-      return out + (response.task_ended().again() ? " ended, again" : " ended");
-    case ResponseKind::kTasksEnded:
-      out += " ended";
-      for (const int result : response.tasks_ended().results()) out += " " + v1::DoneResult_Name(result);
+      out += response.task_ended().again() ? " ended, again" : " ended";
+      for (const int result : response.task_ended().results()) out += " " + v1::DoneResult_Name(result);
       return out;
     case ResponseKind::kBusy:
       return out + " busy";

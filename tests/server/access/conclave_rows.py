@@ -296,7 +296,7 @@ ROWS = [
                lambda c: {"queues": [queue(c, "no-workers"), queue(c)], "capacity": 1, "worker": "w"}),
     *operation(anybody, "v1.Queues/Consume", "consume", lambda c: {"queues": [queue(c)], "worker": "w"}, "with capacity 0"),
     *operation(anybody, "v1.Queues/Done", "done", task),
-    *operation(anybody, "v1.Queues/DoneMany", "done_many", lambda c: {"queue": queue(c), "tasks": [{"task": "t", "token": 1}]}),
+    *operation(anybody, "v1.Queues/Done", "done_many", lambda c: {"queue": queue(c), "tasks": [{"task": "t", "token": 1}]}, "many"),
     *operation(anybody, "v1.Queues/Failed", "failed", task),
     *operation(anybody, "v1.Queues/Postpone", "postpone", task),
     *operation(WRITE, "v1.Queues/Enqueue", "enqueue", lambda c: {"queue": queue(c), "task": "t"}),

@@ -47,8 +47,7 @@ func (o *Operations) onStreamedAnswer(op *Operation, response *wire.SessionRespo
 		answer.Revision = response.GivenBack.Revision
 	case response.TaskEnded != nil:
 		answer.Revision, answer.Again, answer.Gone = response.TaskEnded.Revision, response.TaskEnded.Again, response.TaskEnded.Gone
-	case response.TasksEnded != nil:
-		answer.Revision, answer.Results = response.TasksEnded.Revision, response.TasksEnded.Results
+		answer.Results = response.TaskEnded.Results
 	case response.Enqueued != nil:
 		answer.Results = response.Enqueued.Results
 	}

@@ -591,9 +591,13 @@ func (m *SessionsKept) read(r reader) {
 		case 1:
 			m.ID = Uint(r.number())
 		case 2:
-			r.numbers(func(n uint64) { m.Gone = append(m.Gone, Int(n)) })
+			r.numbers(func(n uint64) {
+				m.Gone = append(m.Gone, Int(n))
+			})
 		case 3:
-			r.numbers(func(n uint64) { m.Failed = append(m.Failed, Int(n)) })
+			r.numbers(func(n uint64) {
+				m.Failed = append(m.Failed, Int(n))
+			})
 		}
 	}
 }
@@ -881,9 +885,10 @@ func (m *Consuming) read(r reader) {
 }
 
 type TaskEnded struct {
-	Revision Int  `json:"revision,omitempty"`
-	Again    bool `json:"again,omitempty"`
-	Gone     bool `json:"gone,omitempty"`
+	Revision Int      `json:"revision,omitempty"`
+	Again    bool     `json:"again,omitempty"`
+	Gone     bool     `json:"gone,omitempty"`
+	Results  []string `json:"results,omitempty"`
 }
 
 func (m *TaskEnded) read(r reader) {
@@ -895,6 +900,10 @@ func (m *TaskEnded) read(r reader) {
 			m.Again = r.bool()
 		case 3:
 			m.Gone = r.bool()
+		case 4:
+			r.numbers(func(n uint64) {
+				m.Results = append(m.Results, nameOf(n, "TASK_DONE", "TASK_RUNS_AGAIN", "TASK_NOT_OWNED"))
+			})
 		}
 	}
 }
@@ -910,24 +919,8 @@ func (m *Enqueued) read(r reader) {
 		case 1:
 			m.Revision = Int(r.number())
 		case 2:
-			r.numbers(func(n uint64) { m.Results = append(m.Results, nameOf(n, "ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE")) })
-		}
-	}
-}
-
-type TasksEnded struct {
-	Revision Int      `json:"revision,omitempty"`
-	Results  []string `json:"results,omitempty"`
-}
-
-func (m *TasksEnded) read(r reader) {
-	for r.next() {
-		switch r.field {
-		case 1:
-			m.Revision = Int(r.number())
-		case 2:
 			r.numbers(func(n uint64) {
-				m.Results = append(m.Results, nameOf(n, "TASK_DONE", "TASK_RUNS_AGAIN", "TASK_NOT_OWNED"))
+				m.Results = append(m.Results, nameOf(n, "ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE"))
 			})
 		}
 	}
@@ -957,7 +950,6 @@ type SessionResponse struct {
 	Consuming        *Consuming        `json:"consuming,omitempty"`
 	TaskEnded        *TaskEnded        `json:"task_ended,omitempty"`
 	Enqueued         *Enqueued         `json:"enqueued,omitempty"`
-	TasksEnded       *TasksEnded       `json:"tasks_ended,omitempty"`
 }
 
 func (m *SessionResponse) read(r reader) {
@@ -1009,8 +1001,6 @@ func (m *SessionResponse) read(r reader) {
 			made(&m.TaskEnded).read(r.message())
 		case 67:
 			made(&m.Enqueued).read(r.message())
-		case 72:
-			made(&m.TasksEnded).read(r.message())
 		}
 	}
 }

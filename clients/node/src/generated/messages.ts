@@ -589,11 +589,13 @@ export interface TaskEnded {
   revision?: number;
   again?: boolean;
   gone?: boolean;
+  results?: string[];
 }
 export const TaskEndedTable = table<TaskEnded>([
   { number: 1, name: "revision", type: "int64", isList: false },
   { number: 2, name: "again", type: "bool", isList: false },
   { number: 3, name: "gone", type: "bool", isList: false },
+  { number: 4, name: "results", type: { values: ["TASK_DONE", "TASK_RUNS_AGAIN", "TASK_NOT_OWNED"] }, isList: true },
 ]);
 
 export interface Enqueued {
@@ -603,15 +605,6 @@ export interface Enqueued {
 export const EnqueuedTable = table<Enqueued>([
   { number: 1, name: "revision", type: "int64", isList: false },
   { number: 2, name: "results", type: { values: ["ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE"] }, isList: true },
-]);
-
-export interface TasksEnded {
-  revision?: number;
-  results?: string[];
-}
-export const TasksEndedTable = table<TasksEnded>([
-  { number: 1, name: "revision", type: "int64", isList: false },
-  { number: 2, name: "results", type: { values: ["TASK_DONE", "TASK_RUNS_AGAIN", "TASK_NOT_OWNED"] }, isList: true },
 ]);
 
 export interface SessionResponse {
@@ -638,7 +631,6 @@ export interface SessionResponse {
   consuming?: Consuming;
   task_ended?: TaskEnded;
   enqueued?: Enqueued;
-  tasks_ended?: TasksEnded;
 }
 export const SessionResponseTable = table<SessionResponse>([
   { number: 1, name: "session", type: "int64", isList: false },
@@ -664,5 +656,4 @@ export const SessionResponseTable = table<SessionResponse>([
   { number: 64, name: "consuming", type: ConsumingTable, isList: false },
   { number: 65, name: "task_ended", type: TaskEndedTable, isList: false },
   { number: 67, name: "enqueued", type: EnqueuedTable, isList: false },
-  { number: 72, name: "tasks_ended", type: TasksEndedTable, isList: false },
 ]);

@@ -27,8 +27,8 @@ TIMER_INTERVAL_MAX = 1.0
 
 _SERVICES = {"session": ("open", "keep_alive", "close", "cancel"), "lock": ("acquire", "release"), "election": ("campaign", "resign"),
              "group": ("join", "update", "leave"), "pool": ("serve", "stop_serving", "give_back"),
-             "queue": ("consume", "done", "done_many", "failed", "postpone", *ENQUEUES)}
-_PATHS = {kind: f"/v1/{service}/{kind}" for service, kinds in _SERVICES.items() for kind in kinds}
+             "queue": ("consume", "done", "failed", "postpone", *ENQUEUES)}
+_PATHS = {kind: f"/v1/{service}/{kind}" for service, kinds in _SERVICES.items() for kind in kinds} | {"done_many": "/v1/queue/done"}
 _LOSS_MESSAGES = {"FORCED": "it was released by force", "REPLACED": "another session has taken the name"}
 
 

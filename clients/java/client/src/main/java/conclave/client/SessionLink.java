@@ -145,7 +145,7 @@ final class SessionLink {
       case "serve", "stop_serving", "give_back" -> "pool";
       default -> "queue";
     };
-    return "/v1/" + service + "/" + kind;
+    return "/v1/" + service + "/" + (kind.equals("done_many") ? "done" : kind);
   }
 
   /** One request. It is made under the monitor, and its answers are handled there, mostly by the thread of the connections. */

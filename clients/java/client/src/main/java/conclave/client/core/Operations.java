@@ -43,7 +43,7 @@ public final class Operations {
       Set.of("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "done_many", "failed", "postpone");
 
   /** The answers on the stream, apart from those to claims, whose content a caller needs. */
-  private static final List<String> RESULTS = List.of("released", "task_ended", "tasks_ended", "enqueued", "given_back");
+  private static final List<String> RESULTS = List.of("released", "task_ended", "enqueued", "given_back");
 
   record Deadline(double at, long order, Operation operation) {}
 

@@ -247,13 +247,11 @@ public final class Codecs {
   private static final Codec TASK_ENDED = new Codec(
       new Field(1, "revision", Label.PLAIN, FieldType.INT64),
       new Field(2, "again", Label.PLAIN, FieldType.BOOL),
-      new Field(3, "gone", Label.PLAIN, FieldType.BOOL));
+      new Field(3, "gone", Label.PLAIN, FieldType.BOOL),
+      new Field(4, "results", Label.REPEATED, List.of("TASK_DONE", "TASK_RUNS_AGAIN", "TASK_NOT_OWNED")));
   private static final Codec ENQUEUED = new Codec(
       new Field(1, "revision", Label.PLAIN, FieldType.INT64),
       new Field(2, "results", Label.REPEATED, List.of("ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE")));
-  private static final Codec TASKS_ENDED = new Codec(
-      new Field(1, "revision", Label.PLAIN, FieldType.INT64),
-      new Field(2, "results", Label.REPEATED, List.of("TASK_DONE", "TASK_RUNS_AGAIN", "TASK_NOT_OWNED")));
   public static final Codec SESSION_RESPONSE = new Codec(
       new Field(1, "session", Label.PLAIN, FieldType.INT64),
       new Field(2, "sequence", Label.PLAIN, FieldType.UINT64),
@@ -277,8 +275,7 @@ public final class Codecs {
       new Field(58, "given_back", Label.OPTIONAL, GIVEN_BACK),
       new Field(64, "consuming", Label.OPTIONAL, CONSUMING),
       new Field(65, "task_ended", Label.OPTIONAL, TASK_ENDED),
-      new Field(67, "enqueued", Label.OPTIONAL, ENQUEUED),
-      new Field(72, "tasks_ended", Label.OPTIONAL, TASKS_ENDED));
+      new Field(67, "enqueued", Label.OPTIONAL, ENQUEUED));
   private static final Codec RESPONSE_HEADER = new Codec(
       new Field(1, "cluster_id", Label.PLAIN, FieldType.UINT64),
       new Field(2, "member_id", Label.PLAIN, FieldType.UINT64),
