@@ -46,6 +46,7 @@ BY_PUT = "Enqueueing by a put or a transaction into a *new* queue"
 UNDECLARED = "A purge, cancel or retry in a queue that is not declared"
 RANGE_DELETE = "A range delete over a session's claim or member, or over a closed queue's tasks"
 add_changed("commands.controls", BY_PUT, "test_a_pass_that_is_cut_short_says_how_far_it_came")
+add_changed("commands.controls", "Generated names of tasks begin with a count", "test_put_says_why_it_has_skipped_a_task")
 add_changed("commands.doctor", BY_PUT, "test_locks_pools_and_queues", "test_a_remedy_works_for_a_name_that_looks_like_a_flag")
 add_changed("commands.failing", BY_PUT, "test_a_filtered_list_goes_on_where_a_page_gave_up",
             "test_a_purge_of_a_busy_queue_ends_and_cuts_off_no_task")
