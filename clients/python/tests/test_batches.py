@@ -137,8 +137,9 @@ async def test_any_other_status_is_the_answer_of_every_call(status, body, outcom
 async def test_waiting_calls_go_together_unless_they_are_given_up_late_or_different():
     async with scripted() as script:
         (_, first), *_ = await script.occupy_all_connections()
-        calls = [script.post(0), script.post(1), script.post(2, send_by=0), script.post(3), script.post(4, headers="Authorization: t\r\n")]
-        for call in script.post(5, is_alone=True), script.post(6, size=_limits.SMALL_BYTES_MAX), script.post(7, gives_back=True):
+        calls = [script.post(0), script.post(1), script.post(2, send_by=0), script.post(3, size=_limits.MERGED_BYTES_MAX * 2 // 3),
+                 script.post(4, headers="Authorization: t\r\n")]
+        for call in script.post(5, is_alone=True), script.post(6, size=_limits.MERGED_BYTES_MAX), script.post(7, gives_back=True):
             (await script.next()).answer()
             calls.append(call)
         await asyncio.wait(calls[5:])

@@ -65,13 +65,16 @@ type batch struct {
 	isOver     bool // The connection is closed, or no longer the batch's.
 }
 
+// Base64 makes a merged operation a third larger, and it must not wait behind large values for that.
+const largeCallBytes = 2 * limits.MergedBytesMax
+
 // lineUp has a carrier send the call, and returns its lane.
 func (s *Server) lineUp(call *sharedCall, of Call) *lane {
 	l := &s.smallCalls
 	switch {
 	case of.IsHeld:
 		l = &s.heldCalls
-	case len(call.body) > limits.SmallBytesMax:
+	case len(call.body) > largeCallBytes:
 		l = &s.largeCalls
 	case of.GivesBack:
 		l = &s.callsThatGiveBack

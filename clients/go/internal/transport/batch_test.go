@@ -140,7 +140,7 @@ func TestWithoutBatchesCallsGoToTheirOwnRoutes(t *testing.T) {
 
 func TestRenewalsReleasesAndLargeCallsWaitForNoOthers(t *testing.T) {
 	c := newCrowd(t, nil)
-	for _, call := range []Call{{GoesAlone: true}, {GivesBack: true}, {Body: []byte(strings.Repeat(" ", limits.SmallBytesMax+1))}} {
+	for _, call := range []Call{{GoesAlone: true}, {GivesBack: true}, {Body: []byte(strings.Repeat(" ", largeCallBytes+1))}} {
 		call.Path, call.Timeout = "/", time.Minute
 		if err := c.cluster.Post(context.Background(), c.server, call, &struct{}{}); err != nil {
 			t.Error(err)

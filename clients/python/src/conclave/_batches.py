@@ -22,6 +22,8 @@ from ._wire import Message
 SILENCE_CHECK_INTERVAL = 0.05
 # Calls that a server holds, such as waits for results, share this many connections.
 HELD_CONNECTIONS = 8
+# Base64 makes a merged operation a third larger. Among the large calls, later enqueues would overtake it.
+LARGE_CALL_BYTES = 2 * _limits.MERGED_BYTES_MAX
 
 
 class ErrorClassifier(NamedTuple):
@@ -278,7 +280,7 @@ class Server:
     def start(self, call: Call) -> None:
         if call.held_for:
             self._held.add(call)
-        elif len(call.body) > _limits.SMALL_BYTES_MAX:
+        elif len(call.body) > LARGE_CALL_BYTES:
             self._large.add(call)
         else:
             (self._giving_back if call.gives_back else self._small).add(call)

@@ -135,7 +135,8 @@ final class ConnectionPool {
   }
 
   void add(Exchange exchange) {
-    boolean isLarge = exchange.body.length > Limits.SMALL_BYTES_MAX || exchange.post.path().equals(Cluster.RANGE_PATH);
+    // Base64 makes a merged operation a third larger, and it must not wait behind large values for that.
+    boolean isLarge = exchange.body.length > 2 * Limits.MERGED_BYTES_MAX || exchange.post.path().equals(Cluster.RANGE_PATH);
     exchange.lane = switch (exchange.post.kind()) {
       case RELEASE -> isLarge ? values : releases;
       case COMPLETION -> isLarge ? values : completions;
