@@ -33,6 +33,8 @@ json step_of_response(v1::SessionResponse response) {
   const uint64_t sequence = response.sequence();
   response.clear_session();
   if (sequence != 0) response.clear_place();
+  // The C++ core sends each completion alone, so the cores that replay it must not merge either.
+  if (response.has_attached()) response.mutable_attached()->clear_may_merge_done();
   google::protobuf::util::JsonPrintOptions options;
   options.preserve_proto_field_names = true;
   std::string text;
