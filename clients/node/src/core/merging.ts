@@ -65,10 +65,10 @@ export class Merger {
 
   constructor(readonly sort: Sort<object>) {}
 
-  /** Returns false if the operation is too large to share a command. */
+  /** Returns false if merging is not allowed, or the operation is too large to share a command. */
   gather(operation: Operation): boolean {
     const bytes = this.sort.sizeOf(operation.body);
-    if (bytes > limits.MERGED_BYTES_MAX / 2) return false;
+    if (!this.isAllowed || bytes > limits.MERGED_BYTES_MAX / 2) return false;
     operation.share = { merger: this, queue: (operation.body as { queue?: string }).queue ?? "", bytes };
     this.gathered.push(operation);
     return true;
