@@ -11,7 +11,8 @@ import os
 import pathlib
 import sys
 
-from scenario import Driver, Scenario, language, wait_until
+from families import FamilyScenario, total_of
+from scenario import Driver, language, wait_until
 
 from harness import SKIPPED, suite
 from harness.calls import encoded
@@ -31,7 +32,7 @@ def expected_of(case, sender, receiver, is_result):
     return None if any(map(matches, case.get("fails", []))) else case.get("arrives", case.get("text"))
 
 
-class AcrossLanguages(Scenario):
+class AcrossLanguages(FamilyScenario):
     def tearDown(self):
         for driver in self.drivers:
             self.finish(driver)
@@ -67,6 +68,21 @@ class AcrossLanguages(Scenario):
                 self.assertRegex(self.outcome_of(queue, "wrong", {"a": 2, "b": "text"}).get("error", ""), r"\b[bB]\b")
                 worker.drain()
                 worker.expect("returned", name=queue)
+
+    def test_the_caller_the_children_and_the_parent_of_a_family_are_in_different_languages(self):
+        self.wait_for_features()
+        self.drivers = [Driver(self, self.cluster.endpoints, 30, 30, {}, (), command) for command in suite.OPTIONS.driver]
+        count, numbers = len(self.drivers), list(range(1, 201))
+        for first in range(count):
+            caller, children, parent = (self.drivers[(first + step) % count] for step in range(3))
+            self.name = f"family{first}"
+            children.do("work_family", name=self.name, only=["square"])
+            parent.do("work_family", name=self.name, only=["total"])
+            self.call(caller, "call_family", name=self.name, task="mixed", numbers=numbers)
+            self.assertEqual(self.result("total", "mixed"), total_of(numbers))
+        for driver in self.drivers:
+            driver.drain()
+            driver.expect("returned", 2)
 
     def test_each_value_arrives_as_it_was_sent_or_fails(self):
         self.wait_for_features()

@@ -179,11 +179,13 @@ inline constexpr char kResultsNotKept[] = "RESULTS_NOT_KEPT";
 inline constexpr char kResultDropped[] = "RESULT_DROPPED";
 // The task is done, but its result was larger than 16 KiB.
 inline constexpr char kResultTooLarge[] = "RESULT_TOO_LARGE";
+// All slots of a worker wait for the results of tasks that need one of those slots to start.
+inline constexpr char kResultWaitDeadlock[] = "RESULT_WAIT_DEADLOCK";
 // The schedule already exists with different settings.
 inline constexpr char kScheduleDiffers[] = "SCHEDULE_DIFFERS";
 // The task has failed its last attempt, so it has no result.
 inline constexpr char kTaskDead[] = "TASK_DEAD";
-// The task has not finished within the time that the caller wanted to wait.
+// The task has not finished within the time that the caller wanted to wait, or still awaits others.
 inline constexpr char kTaskNotFinished[] = "TASK_NOT_FINISHED";
 // The namespace has reached its limit of pools.
 inline constexpr char kTooManyPools[] = "TOO_MANY_POOLS";

@@ -20,6 +20,7 @@ conclave_library(conclave_coordination
     inspection/break_session_call.cc names/name_owners.cc queue/result_room.cc work/task_endings.cc
     work/part_results.cc queue/completions.cc queue/done_many_operation.cc queue/enqueues_in_flight.cc
     queue/assignment_with_enqueue.cc session/busy_sessions.cc
+    work/after_record.cc queue/awaited_tasks.cc queue/parents.cc queue/on_dead.cc queue/outcomes_call.cc
   DEPENDS conclave_access conclave_base conclave_calendar conclave_keyspace conclave_proto
   PRIVATE_NAMES kFormatVersion kRetryDelay)
 

@@ -22,6 +22,7 @@ constexpr size_t kRequestsInFlightMax = 32'768;
 
 Coordinator::Coordinator(const CoordinatorOptions& options, SessionsBackend& backend)
     : impl_(std::make_unique<Impl>(options, backend)) {
+  impl_->timers.set_extension([this](ByteView key) { return impl_->queues.extension_of_timer(key); });
   for (Primitive* primitive : impl_->primitives) primitive->rebuild();
 }
 Coordinator::~Coordinator() = default;

@@ -4,6 +4,7 @@
 #include <string>
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include "diagnosis/descriptions.h"
 #include "text/plural.h"
@@ -128,6 +129,13 @@ Problems queue_problems(const v1::QueueDescription& queue, int64_t long_wait_ms)
             "`conclave queue status {0}` shows the errors. To save the tasks' attempts while you fix the cause: "
             "`conclave queue pause {0}`.",
             quote_final_argument(queue.name()))));
+  }
+  if (!queue.cycle().empty()) {
+    problems.push_back(
+        make_problem(subject, kWarning, "tasks_in_a_cycle",
+                     fmt::format("tasks wait for each other, so none of them will run: {} awaits {}",
+                                 fmt::join(queue.cycle(), " awaits "), queue.cycle(0)),
+                     "Put one of them again without that, or cancel one with `conclave queue cancel QUEUE TASK`."));
   }
   const bool is_held_back = queue.wait_reason() == "RESULTS_FULL";
   if (is_held_back || (queue.result_limit_bytes() > 0 && 2 * queue.result_bytes() >= queue.result_limit_bytes()))

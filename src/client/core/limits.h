@@ -29,7 +29,9 @@ inline constexpr uint32_t kTasksPerEnqueueMax = 128;  // the tasks of one enqueu
 inline constexpr uint32_t kEnqueueBytesMax = 1048576;  // the bytes of the values of one enqueue
 inline constexpr uint32_t kTasksPerWorkerMax = 1000;  // the tasks of a worker at a time
 inline constexpr uint32_t kTaskAttemptsMax = 1000;  // the attempts of a task
-inline constexpr std::chrono::milliseconds kTaskDelayMax{2592000000};  // a task's delay, and the other times of a queue
+inline constexpr std::chrono::milliseconds kTaskDelayMax{34560000000};  // the delay of a task that is enqueued or postponed
+inline constexpr std::chrono::milliseconds kQueueTimeMax{2592000000};  // the delay before a retry, and the times in a queue's settings
+inline constexpr uint32_t kAwaitedMax = 16;  // the names and prefixes that a task awaits
 inline constexpr std::chrono::milliseconds kLateMax{31622400000};  // the limit on how late a schedule's run may be
 inline constexpr uint32_t kTaskErrorBytesMax = 256;  // the bytes of a task's error text
 inline constexpr uint32_t kTaskHeadersBytesMax = 2048;  // the bytes of the names and values of a task's headers

@@ -486,7 +486,8 @@ OperationId SessionCore::give_back(Instant now, const std::string& pool, const s
   return impl_->operations_.submit(now, std::move(request));
 }
 OperationId SessionCore::submit_queue_request(Instant now, v1::SessionRequest request) {
-  const bool enqueues = request.has_enqueue() || request.has_enqueue_many() || request.has_enqueue_with_headers();
+  const bool enqueues = request.has_enqueue() || request.has_enqueue_many() || request.has_enqueue_with_headers() ||
+                        request.has_enqueue_after();
   return impl_->operations_.submit(now, std::move(request), {}, enqueues ? impl_->request_deadline(now) : kNever);
 }
 void SessionCore::observe(Instant, const std::string& name, bool candidates) {

@@ -4,10 +4,12 @@
 #include <string>
 #include <utility>
 
+#include "base/feature_levels.h"
 #include "base/key_layout.h"
 #include "coordination/names/name_owners.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
+#include "coordination/queue/queues.h"
 #include "coordination/schedule/firing.h"
 #include "coordination/schedule/schedule_records.h"
 #include "coordination/timer/timers.h"
@@ -24,6 +26,7 @@ namespace {
 
 // A page ends after this many bytes, because the value of a schedule can be large.
 constexpr size_t kFactBytesPerPage = size_t{512} << 10;
+constexpr uint64_t kAwaitedResultLeftMsMin = 600'000;
 
 // ---- Reading. No fact is set for what has ceased to apply. ----
 
@@ -53,7 +56,7 @@ v1::Fact fact_of_task(const keyspace::View& state, std::string_view kind, ByteVi
   if (!is_task(task)) task.reset();
   if (kind == kDoneTimerPrefix) {
     const int64_t left_ms = to_milliseconds(with_drift_margin(std::chrono::milliseconds(timer_ms)));
-    fact.set_done_for_ms(std::min(static_cast<uint64_t>(left_ms), kTaskDelayMsMax));
+    fact.set_done_for_ms(std::min(static_cast<uint64_t>(left_ms), kQueueTimeMsMax));
   } else if (kind == kUniqueMarkPrefix) {
     // The mark of a task that a transaction has deleted stands in for its timer.
     const uint64_t length_ms = decode_unique_mark(value).value_or(0);
@@ -62,7 +65,8 @@ v1::Fact fact_of_task(const keyspace::View& state, std::string_view kind, ByteVi
     if (const std::optional<EndRecord> result = find_end_record(state, *name)) {
       fact.mutable_result()->set_state(result->state);
       fact.mutable_result()->set_result(std::string(result->value));
-      fact.mutable_result()->set_left_ms(timer_ms);
+      fact.mutable_result()->set_left_ms(std::min(timer_ms, kQueueTimeMsMax));
+      fact.mutable_result()->set_is_deleted(result->ending == Ending::kDone && result->state == v1::NO_RESULT);
       fact.mutable_result()->set_keep_ms(result->keep_ms);
       fact.mutable_result()->set_attempts(result->attempts);
       fact.mutable_result()->set_is_cancelled(result->ending == Ending::kCancelled);
@@ -70,6 +74,9 @@ v1::Fact fact_of_task(const keyspace::View& state, std::string_view kind, ByteVi
   } else if (task && kind == kHeadersRecordPrefix) {
     if (const ByteView headers = find_headers(state, name->queue, *task); !headers.empty())
       fact.set_headers(std::string(headers));
+  } else if (task && kind == kAfterRecordPrefix) {
+    if (std::optional<v1::After> after = find_after(state, name->queue, *task))
+      *fact.mutable_after() = std::move(*after);
   } else if (task && kind == kTaskTimerPrefix) {
     if (delay_applies_to(kind, value, *task)) fact.set_due_in_ms(timer_ms);
   } else if (const auto record = task ? find_task_record(state, name->queue, *task) : std::nullopt) {
@@ -174,18 +181,19 @@ bool is_of_balance(const v1::Fact& fact) {
 
 std::string_view add_moved_result(const keyspace::View& state, const TaskName& name, const v1::MovedResult& moved,
                                   CommandBuilder& command) {
-  const bool has_failed = moved.state() == v1::NO_RESULT;
+  const bool has_no_result = moved.state() == v1::NO_RESULT;
+  const bool has_failed = has_no_result && !moved.is_deleted();
   const Ending failure = moved.is_cancelled() ? Ending::kCancelled : Ending::kDead;
   const EndRecord record{.ending = has_failed ? failure : Ending::kDone,
                          .state = moved.state(),
                          .value = moved.result(),
                          .attempts = moved.attempts(),
                          .keep_ms = has_end_records(state) ? moved.keep_ms() : 0};
-  if (!has_failed || record.keep_ms > 0) add_end_record(name, record, moved.left_ms(), command);
+  if (!has_no_result || record.keep_ms > 0) add_end_record(name, record, moved.left_ms(), command);
   const size_t bytes_max = has_failed ? kTaskErrorBytesMax : moved.state() == v1::RESULT_KEPT ? kResultBytesMax : 0;
   const bool is_valid = v1::ResultState_IsValid(moved.state()) && moved.result().size() <= bytes_max &&
-                        moved.keep_ms() <= kTaskDelayMsMax &&
-                        (!has_failed || (moved.keep_ms() > 0 && is_utf8(moved.result())));
+                        moved.keep_ms() <= kQueueTimeMsMax &&
+                        (!has_no_result || (moved.keep_ms() > 0 && is_utf8(moved.result())));
   return is_valid ? "" : "a result is out of range";
 }
 
@@ -200,7 +208,8 @@ std::string_view add_fact_of_task(const keyspace::View& state, const v1::Fact& f
   // The name of a dead-letter queue may be longer than a queue's.
   if (validate_name(name.queue) || !is_item_name(name.task) || name.task.contains('/'))
     return "a fact has an invalid queue or task";
-  if (std::max({fact.due_in_ms(), fact.unique_for_ms(), fact.done_for_ms(), fact.result().left_ms()}) > kTaskDelayMsMax)
+  if (fact.due_in_ms() > kTaskDelayMsMax) return "a delay is at most 400 days";
+  if (std::max({fact.unique_for_ms(), fact.done_for_ms(), fact.result().left_ms()}) > kQueueTimeMsMax)
     return "a time is at most 30 days";
   if (fact.has_done_for_ms()) {
     add_done_timer(name, fact.done_for_ms(), command);
@@ -211,6 +220,10 @@ std::string_view add_fact_of_task(const keyspace::View& state, const v1::Fact& f
   if (!task || !is_task(task)) return "a fact is about a task that does not exist";
   if (fact.has_due_in_ms()) {
     add_task_delay(name, &*task, fact.due_in_ms(), command);
+  } else if (fact.has_after()) {
+    if (feature_level_of(state) < kAwaitingTasksFeatureLevel) return "a task that awaits others needs feature level 13";
+    if (const std::string_view fault = validate_after(name, fact.after()); !fault.empty()) return fault;
+    add_after(name, fact.after(), command);
   } else if (fact.has_unique_for_ms()) {
     command.put_record(unique_mark_key(name), encode_unique_mark(fact.unique_for_ms()), {});
   } else if (Headers headers; fact.has_headers() && decode_headers(fact.headers(), headers)) {
@@ -240,9 +253,9 @@ std::string_view add_fact_of_task(const keyspace::View& state, const v1::Fact& f
 // Marks come before the timers that they turn into. Queues come last, because the index of a queue that exists does
 // not notice a new timer. A new kind goes to the end, so that a cursor means the same to the servers of older releases.
 std::vector<keyspace::OwnedRange> fact_ranges_of(const keyspace::Namespace& space) {
-  return ranges_of(
-      space, {kTaskRecordPrefix, kTaskTimerPrefix, kUniqueMarkPrefix, kDoneTimerPrefix, kPoolKeyPrefix, kQueueKeyPrefix,
-              kScheduleKeyPrefix, kBalanceRecordPrefix, kWeightRecordPrefix, kHeadersRecordPrefix, kResultTimerPrefix});
+  return ranges_of(space, {kTaskRecordPrefix, kTaskTimerPrefix, kUniqueMarkPrefix, kDoneTimerPrefix, kPoolKeyPrefix,
+                           kQueueKeyPrefix, kScheduleKeyPrefix, kBalanceRecordPrefix, kWeightRecordPrefix,
+                           kHeadersRecordPrefix, kResultTimerPrefix, kAfterRecordPrefix});
 }
 
 std::optional<v1::Fact> lasting_fact_of(const keyspace::View& view, const OwnedScan::Entry& entry) {
@@ -287,6 +300,9 @@ bool read_facts(InspectionHost& host, OwnedScan& scan, Facts& page) {
     if (std::optional<v1::Fact> fact = fact_of(view, entry, left_ms)) {
       // These are no part of a lasting fact, because a destination of an earlier release must get the same digest.
       if (fact->has_failures()) set_stack_trace(view, *fact);
+      // The destination learns only later that the result is awaited.
+      if (fact->has_result() && host.queues().is_awaited(view, {.queue = fact->name(), .task = fact->task()}))
+        fact->mutable_result()->set_left_ms(std::max(fact->result().keep_ms(), kAwaitedResultLeftMsMin));
       bytes += fact->stack_trace().size();
       if (fact->has_queue() && !is_open(view, fact->name())) fact->set_queue_is_closed(true);
       const auto last = fact->has_pool() || fact->has_queue() ? last_declaration(view, fact->name()) : std::nullopt;

@@ -4,6 +4,7 @@
 #include "base/mark.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/common/namespace_turns.h"
+#include "coordination/queue/assignment_command.h"
 #include "coordination/queue/blame.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
@@ -34,18 +35,6 @@ void guard_waiting_task(ByteView owner_key, Revision put_at, CommandBuilder& com
 
 }  // namespace
 
-// A command under construction.
-struct Queues::Command {
-  Instant now;
-  const keyspace::View& view;
-  CommandBuilder builder;
-  size_t events_left = 0;                           // the number of events that still fit
-  std::set<LeaseId> guarded_consumers;              // the consumers whose records are already guarded
-  std::set<std::string, std::less<>> dead_letters;  // the keys that the command writes in dead-letter queues
-  RunChanges runs{view};
-  std::optional<ResultRoom> result_room{};  // made once a queue that keeps results has a task to start
-};
-
 void Queues::set_leader_term(Term term) {
   if (leader_term_ == term) return;
   leader_term_ = term;
@@ -61,7 +50,7 @@ void Queues::set_leader_term(Term term) {
 Instant Queues::next_deadline() const {
   if (!may_propose()) return pacer_.next_deadline();
   const Consumers::Deadlines& takes = consumers_.take_deadlines();
-  return std::min({release_runs_at_, takes.empty() ? kNever : takes.begin()->first,
+  return std::min({release_runs_at_, bury_again_at_, takes.empty() ? kNever : takes.begin()->first,
                    rate_deadlines_.empty() ? kNever : rate_deadlines_.begin()->first});
 }
 
@@ -96,6 +85,10 @@ std::optional<std::string> Queues::build_assignments(Instant now, const keyspace
     queues_to_plan_.insert(std::move(rate_deadlines_.extract(rate_deadlines_.begin()).value().second));
   }
   if (release_runs_at_ <= now) release_runs({});
+  if (bury_again_at_ <= now) {
+    bury_again_at_ = kNever;
+    are_burials_due_ = true;
+  }
   if (!has_decisions()) return std::nullopt;
   Command command{.now = now, .view = view, .events_left = pacer_.batch_size()};
   // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
@@ -105,6 +98,7 @@ std::optional<std::string> Queues::build_assignments(Instant now, const keyspace
   if (may_have_no_queue_) return command.builder.erase_record(kQueueSequencerRecordKey).build();
   add_queue_sequencer_write(command.builder);
   clean_up_tasks(command);
+  if (are_burials_due_) bury_parents(command);
   queues_to_plan_.merge(passed_over_queues_);
   passed_over_queues_.clear();
   assign_in_turns(command);
@@ -166,6 +160,7 @@ void Queues::clean_up_tasks(Command& out) {
       // A later task of the same name is younger than the token too, so the task needs no guard.
       out.builder.if_create_revision(key, owner->create).erase(key);
       out.runs.on_deleted_under_worker({.queue = queue, .task = name});
+      add_end_of_deleted_child(out.view, *found, name, out.builder);
     } else {
       const std::optional<keyspace::KeyValue> task = find_item(out.view, queue, name);
       if (!task || !is_cancelled(out.view, queue, *task)) continue;
@@ -198,6 +193,7 @@ Instant Queues::results_allow_start_at(Command& out, const QueueMap::value_type&
   }
   if (!has_room_to_start(out.view, *out.result_room, waiting)) {
     REACHED(queue_held_back_by_results);
+    weigh_families(out, waiting);
     // A common instant keeps the deadlines of a busy leader few.
     return Instant() + (out.now - Instant()) / kResultRoomReviewInterval * kResultRoomReviewInterval +
            kResultRoomReviewInterval;
@@ -320,7 +316,7 @@ bool Queues::assign_next(const std::string& name, Command& out) {
     return has_ordinary;
   });
   if (best.task == nullptr) return false;
-  if (!admit_run(best, out)) return true;
+  if (!admit_run(best, out) || !admit_parent(best, out)) return true;
   assign(best, best_lease, out);
   return true;
 }

@@ -3,8 +3,12 @@
 #include <algorithm>
 #include <set>
 
+#include <fmt/format.h>
+
+#include "base/feature_levels.h"
 #include "base/key_layout.h"
 #include "base/mark.h"
+#include "base/to_text.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
@@ -12,6 +16,7 @@
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/schedule/schedule_records.h"
+#include "coordination/work/after_record.h"
 #include "coordination/work/part_results.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_refusals.h"
@@ -32,10 +37,12 @@ struct TaskToEnqueue {
   ByteView payload;
   uint64_t delay_ms = 0;
   const Headers* headers = nullptr;
+  const v1::After* after = nullptr;
 };
 
 // For an Enqueue, it returns the defaults.
 const v1::EnqueueMany& batch_of(const v1::SessionRequest& request) {
+  if (request.has_enqueue_after()) return request.enqueue_after();
   return request.has_enqueue_with_headers() ? request.enqueue_with_headers() : request.enqueue_many();
 }
 
@@ -50,7 +57,8 @@ std::vector<TaskToEnqueue> tasks_to_enqueue(const v1::SessionRequest& request) {
     tasks.push_back({.name = task.task(),
                      .payload = task.payload(),
                      .delay_ms = task.delay_ms(),
-                     .headers = task.headers().empty() ? nullptr : &task.headers()});
+                     .headers = task.headers().empty() ? nullptr : &task.headers(),
+                     .after = task.has_after() ? &task.after() : nullptr});
   }
   return tasks;
 }
@@ -68,6 +76,35 @@ std::string_view validate_guards(const v1::EnqueueMany& request) {
     }
   }
   return {};
+}
+
+std::optional<DetailedRefusal> refusal_to_await(const keyspace::View& view, const Queues& queues, ByteView queue,
+                                                const v1::After& after) {
+  for (const v1::Awaited& awaited : after.awaited()) {
+    const ByteView other = AwaitedName(awaited.name()).queue();
+    if (view.namespaces().of_name(other) != view.namespaces().of_name(queue)) {
+      return DetailedRefusal{reason::kInvalidRequest,
+                             fmt::format("the awaited queue {} is in another namespace", to_short_text(other)),
+                             keyspace::GrpcCode::kInvalidArgument};
+    }
+    if (auto refusal = refusal_of_queue(view, other)) return refusal;
+    if (awaited.workers_keep_results() || queues.settings_of(view, other).keep_result_ms() > 0) continue;
+    return DetailedRefusal{
+        reason::kResultsNotKept,
+        fmt::format("the awaited queue {0} keeps no results, which tell how its tasks have ended: run `conclave queue "
+                    "{1} {0} --keep-result 1h`",
+                    to_short_text(other), is_queue(view, other) ? "set" : "create")};
+  }
+  return std::nullopt;
+}
+
+// A prefix has at least the tasks that are there now, so that their parent notices if they all vanish.
+v1::After with_present_tasks(const keyspace::View& view, v1::After after) {
+  for (v1::Awaited& awaited : *after.mutable_awaited()) {
+    const int64_t present = std::min(AwaitedName(awaited.name()).count_tasks(view), kTasksPerQueueMax);
+    awaited.set_present(static_cast<uint32_t>(present));
+  }
+  return after;
 }
 
 std::optional<Plan> refusal_to_enqueue(const keyspace::View& view, const std::string& queue, bool is_declared,
@@ -114,6 +151,7 @@ void add_new_task(const keyspace::View& view, const TaskName& name, const TaskTo
   command.if_attached_to_lease(key, {}).put(key, task.payload, {});
   add_task_reset(view, name, command);
   if (task.headers != nullptr) add_headers(name, encode_headers(*task.headers), command);
+  if (task.after != nullptr) add_after(name, with_present_tasks(view, *task.after), command);
   if (task.delay_ms > 0) add_task_delay(name, nullptr, task_timer_ms(task.delay_ms), command);
   if (unique_for_ms > 0) {
     command.put_record(unique_mark_key(name), encode_unique_mark(unique_for_ms), {});
@@ -132,8 +170,8 @@ std::vector<ByteView> ready_new_tasks(const keyspace::View& view, const v1::Sess
     bytes += task.payload.size();
     const bool may_be_skipped = record_of_task(view, kUniqueMarkPrefix, name) != nullptr ||
                                 record_of_task(view, kDoneTimerPrefix, name) != nullptr;
-    if (task.delay_ms > 0 || bytes > kAssignedPayloadBytesMax || may_be_skipped || !run_prefix_in(task.name).empty() ||
-        find_item(view, queue, task.name)) {
+    if (task.delay_ms > 0 || task.after != nullptr || bytes > kAssignedPayloadBytesMax || may_be_skipped ||
+        !run_prefix_in(task.name).empty() || find_item(view, queue, task.name)) {
       return {};
     }
     names.push_back(task.name);
@@ -153,14 +191,22 @@ std::string_view EnqueueOperation::validate(const v1::SessionRequest& request) c
     const std::string_view fault = validate_task_name(queue_to_enqueue_in(request), task.name);
     if (!fault.empty()) return fault;
     if (task.payload.size() > kTaskBytesMax) return "a task's payload has at most 64 KiB";
-    if (task.delay_ms > kTaskDelayMsMax) return "a delay is at most 30 days";
+    if (task.delay_ms > kTaskDelayMsMax) return "a delay is at most 400 days";
     const std::string_view bad_headers = task.headers == nullptr ? "" : validate_headers(*task.headers);
     if (!bad_headers.empty()) return bad_headers;
+    if (task.after != nullptr) {
+      const std::string& queue = queue_to_enqueue_in(request);
+      if (!request.has_enqueue_after()) return "older servers would ignore `after` in this call: use EnqueueAfter";
+      if (queue.ends_with(kDeadSide)) return "a dead letter cannot await other tasks";
+      const std::string_view bad_after = validate_after({.queue = queue, .task = task.name}, *task.after);
+      if (!bad_after.empty()) return bad_after;
+      bytes += task.after->ByteSizeLong();
+    }
     if (!names.insert(task.name).second) return "a task's name is given twice";
     bytes += task.payload.size();
   }
   if (bytes > kEnqueuePayloadBytesMax) return "the payloads of one call have at most 1 MiB";
-  if (batch_of(request).unique_for_ms() > kTaskDelayMsMax) return "unique_for_ms is at most 30 days";
+  if (batch_of(request).unique_for_ms() > kQueueTimeMsMax) return "unique_for_ms is at most 30 days";
   return validate_guards(batch_of(request));
 }
 
@@ -173,6 +219,10 @@ void EnqueueOperation::require_access(access::Check& check, const OperationConte
   for (const v1::KeyGuard& guard : batch_of(context.request).guards()) {
     check.require_read(keyspace::KeyRange::of(guard.key(), {}));
   }
+  for (const v1::NewTask& task : context.request.enqueue_after().tasks()) {
+    for (const v1::Awaited& awaited : task.after().awaited())
+      check.require_read_below(AwaitedName(awaited.name()).queue());
+  }
 }
 
 Plan EnqueueOperation::plan(const OperationContext& context) {
@@ -183,6 +233,15 @@ Plan EnqueueOperation::plan(const OperationContext& context) {
   const std::optional<keyspace::KeyValue> declared = view.get(declaration);
   if (std::optional<Plan> refusal = refusal_to_enqueue(view, queue, declared.has_value(), tasks))
     return refuse_if_current(context, std::move(*refusal));
+  if (context.request.has_enqueue_after() && feature_level_of(view) < kAwaitingTasksFeatureLevel) {
+    return refuse_if_current(
+        context,
+        DetailedRefusal{reason::kNotYet, "a task can await others from feature level 13 on: upgrade every server"});
+  }
+  for (const TaskToEnqueue& task : tasks) {
+    if (auto refusal = task.after == nullptr ? std::nullopt : refusal_to_await(view, queues_, queue, *task.after))
+      return refuse_if_current(context, std::move(*refusal));
+  }
 
   // The caller's guards come first, for on_guard_failed().
   const v1::EnqueueMany& options = batch_of(context.request);

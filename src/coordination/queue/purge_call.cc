@@ -88,7 +88,7 @@ class PurgeQueueCall final : public PassCall<v1::PurgeQueue, v1::QueuePurged> {
       }
       ++added;
       command.if_mod_revision_below(task.key, cursor.cut_off.next()).if_create_revision(owner, Revision());
-      add_task_deletion(state, queue(), task, 0, command);
+      add_task_deletion(state, queue(), task, queues(), 0, command);
       return true;
     };
     const std::string prefix = item_key(queue(), {});
@@ -118,7 +118,10 @@ class PurgeQueueCall final : public PassCall<v1::PurgeQueue, v1::QueuePurged> {
     for (const std::string& name : next_records(prefix, cursor, Phase::kDone)) {
       const std::string key = prefix + name;
       const keyspace::Record& record = *state.system_record(key);
-      if (decode_end_record(record.value).value_or(EndRecord()).ended_at > cursor.cut_off) continue;
+      if (decode_end_record(record.value).value_or(EndRecord()).ended_at > cursor.cut_off ||
+          queues().is_awaited(state, {.queue = queue(), .task = name})) {
+        continue;
+      }
       command.if_record_written_at(key, record.last_write_index).erase_record(key);
       is_added = true;
     }

@@ -5,10 +5,12 @@
 
 #include <fmt/format.h>
 
+#include "base/feature_levels.h"
 #include "base/to_text.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/inspection/declared_list_call.h"
+#include "coordination/queue/on_dead.h"
 #include "coordination/queue/queue_call.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
@@ -52,6 +54,8 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   out.set_running(static_cast<int64_t>(summary->running));
   out.set_later(static_cast<int64_t>(summary->delayed));
   out.set_retrying(static_cast<int64_t>(summary->retrying));
+  out.set_blocked(static_cast<int64_t>(summary->blocked));
+  for (std::string& task : queues.find_cycle(view, name)) out.add_cycle(std::move(task));
   out.set_plain_puts(static_cast<int64_t>(summary->plain_puts));
   out.set_failing_for_ms(to_milliseconds(queues.failing_for(now, name)));
   out.set_workers(static_cast<int64_t>(summary->workers));
@@ -96,6 +100,28 @@ std::string_view fault_of_openness(const keyspace::View& view, ByteView queue, c
   return owner.empty() || owner == queue ? "" : "the dead tasks of a closed queue cannot be open: open that queue";
 }
 
+// Checks the setting `on_dead`, if that changes, and declares its queue. Returns false if it has ended the call.
+bool add_on_dead(InspectionHost& host, const std::string& queue, const std::string& target, CommandBuilder& command) {
+  const keyspace::KeyspaceView view(host.keyspace());
+  if (target.empty() || target == host.queues().settings_of(view, queue).on_dead()) return true;
+  const auto refuse = [&host](const v1::Error& error) {
+    host.fail(error);
+    return false;
+  };
+  if (!host.check_caller().require_write_below(target).allows()) {
+    return refuse(native_error(GrpcCode::kPermissionDenied, reason::kPermissionDenied,
+                               fmt::format("on_dead needs the permission to write the tasks of {}", target)));
+  }
+  if (const auto refusal = refusal_of_on_dead(view, queue, target)) return refuse(native_error(*refusal));
+  if (const std::optional<keyspace::KeyValue> declared = view.get(queue_key(target))) {
+    command.if_create_revision(declared->key, declared->create);
+    return true;
+  }
+  if (!host.reserve_queue(target)) return refuse(native_error(kTooManyQueues));
+  add_new_queue(view, target, kNoQueueSettings, false, command);
+  return true;
+}
+
 // The base of Create and Update.
 template <class Request>
 class QueueSettingsCall : public QueueCall<Request> {
@@ -112,6 +138,7 @@ class QueueSettingsCall : public QueueCall<Request> {
     const std::optional<keyspace::KeyValue> declared = this->view().get(queue_key(this->queue()));
     stored_ = decode_queue_settings(text);
     if (declared && declared->value == text) return this->done();
+    if (!add_on_dead(this->host(), this->queue(), settings.on_dead(), command)) return;
     add_queue_settings(this->view(), this->queue(), settings, command);
     this->write_command(command.build());
   }
@@ -189,6 +216,7 @@ class DeclareQueueCall final : public QueueCall<v1::DeclareQueue> {
       fail(native_error(kTooManyQueues));
     } else {
       apply(news);
+      if (!add_on_dead(host(), queue(), in_force_.on_dead(), command)) return true;
       add_queue_settings(view(), queue(), in_force_, command);
       write_command(command.build());
     }
@@ -209,6 +237,7 @@ class DeclareQueueCall final : public QueueCall<v1::DeclareQueue> {
     settings.clear_paused();
     // A service must be able to start while the servers are being upgraded. Its next start then closes the queue.
     if (!fault_of_openness(view(), queue(), settings).empty()) settings.clear_open();
+    if (feature_level_of(view()) < kAwaitingTasksFeatureLevel) settings.clear_on_dead();
     return settings;
   }
   // If the first back-off would exceed the longest, the one that was changed last wins.
@@ -292,6 +321,10 @@ class DeleteQueueCall final : public QueueCall<v1::DeleteQueue> {
       fail(native_error(GrpcCode::kFailedPrecondition, reason::kInUse,
                         fmt::format("queue '{}' is in use (workers: {}, running tasks: {})", queue(), summary->workers,
                                     summary->running)));
+    } else if (const std::string sender = sender_of_dead_tasks(view(), queue()); !sender.empty()) {
+      fail(native_error(
+          GrpcCode::kFailedPrecondition, reason::kInUse,
+          fmt::format("the queue '{}' gets the dead tasks of '{}': first change that one's on_dead", queue(), sender)));
     } else {
       write_command(encode_delete_queue(view(), queue()));
     }

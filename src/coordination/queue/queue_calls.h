@@ -17,6 +17,7 @@ extern const InspectionFactory kListTasks;
 extern const InspectionFactory kDescribeTask;
 extern const InspectionFactory kAwaitOutcome;
 extern const InspectionFactory kCancelTask;
+extern const InspectionFactory kListOutcomes;  // outcomes_call.cc
 
 // These are in purge_call.cc and retry_call.cc.
 extern const InspectionFactory kPurgeQueue;

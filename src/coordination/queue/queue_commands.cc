@@ -7,11 +7,23 @@
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/names/name_owners.h"
+#include "coordination/queue/on_dead.h"
+#include "coordination/queue/queues.h"
 #include "coordination/work/declaration.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/task_records.h"
 
 namespace conclave::coordination {
+namespace {
+
+// Gives the task that this command puts as `name` what `task` of `queue` was enqueued with.
+void add_attachments_of(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
+                        const TaskName& name, CommandBuilder& command) {
+  add_headers(name, find_headers(view, queue, task), command);
+  if (const std::optional<v1::After> after = find_after(view, queue, task)) add_after(name, *after, command);
+}
+
+}  // namespace
 
 void add_queue_sequencer_write(CommandBuilder& command) {
   command.put_record(kQueueSequencerRecordKey, "\1", {});
@@ -79,9 +91,11 @@ void add_task_end(const keyspace::View& view, const TaskName& name, ByteView key
   if (end.ending != Ending::kRetried) runs.on_end(name, end.ending);
 }
 
-void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task, uint64_t keep_ms,
-                       CommandBuilder& command) {
+void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task, const Queues& queues,
+                       uint64_t keep_ms, CommandBuilder& command) {
   const TaskName name{.queue = queue, .task = task_name_of(queue, task)};
+  // Without a record, its parent would run as if the task had never been there.
+  if (keep_ms == 0 && queues.is_awaited(view, name)) keep_ms = queues.settings_of(view, queue).keep_result_ms();
   // Only a schedule's last run changes its progress here, so a command that deletes many tasks writes that once.
   RunChanges runs(view);
   add_task_end(view, name, task.key, {.ending = Ending::kCancelled, .keep_ms = keep_ms}, runs,
@@ -95,7 +109,14 @@ void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspac
   if (const std::optional<EndRecord> end = find_end_record(view, origin);
       end && end->ending == Ending::kDead && view.namespaces().owns_dead_letters(origin.queue)) {
     const std::string record = record_key_of_task(kResultTimerPrefix, origin);
-    command.if_record_written_at(record, written_at(view, record)).erase_record(record);
+    command.if_record_written_at(record, written_at(view, record));
+    if (queues.is_awaited(view, origin)) {
+      EndRecord without_error = *end;
+      without_error.value = {};
+      add_end_record(origin, without_error, end->keep_ms, command);
+    } else {
+      command.erase_record(record);
+    }
   }
 }
 
@@ -108,7 +129,7 @@ void add_task_stop(const keyspace::View& view, ByteView queue, const keyspace::K
   command.move(task.key, {})
       .put(owner.key, encode_owner(owner_value_of(owner.value).worker, kNoNextOwner), owner.lease);
   command.put_record_with_revision(task_record_key(queue, name.task), encode_without_revision(record));
-  add_headers(name, find_headers(view, queue, task), command);
+  add_attachments_of(view, queue, task, name, command);
   add_unique_mark_erasure(view, name, command);
 }
 
@@ -133,7 +154,8 @@ bool add_dead_letter(const keyspace::View& view, ByteView queue, const keyspace:
   add_task_end(view, name, task.key, end, runs, command.if_attached_to_lease(dead_key, {}));
   command.put(dead_key, task.value, {});
   add_task_reset(view, dead, command);
-  add_headers(dead, find_headers(view, queue, task), command);
+  add_attachments_of(view, queue, task, dead, command);
+  add_copy_on_dead(view, queue, task, last_failure, command);
   const TaskRecord record{.error = last_failure.error,
                           .stack_trace = last_failure.stack_trace,
                           .attempts_before_death = has_end_records(view) ? attempts : 0};
@@ -159,7 +181,7 @@ RetryResult add_dead_task_retry(const keyspace::View& view, const TaskName& name
                command);
   command.put(key, dead->value, {});
   add_task_reset(view, name, command);
-  add_headers(name, find_headers(view, dead_queue, *dead), command);
+  add_attachments_of(view, dead_queue, *dead, name, command);
   if (unique_for_ms > 0) command.put_record(unique_mark_key(name), encode_unique_mark(unique_for_ms), {});
   return RetryResult::kRetried;
 }

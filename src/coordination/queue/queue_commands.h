@@ -13,6 +13,8 @@
 
 namespace conclave::coordination {
 
+class Queues;
+
 // Makes the leader's assignment in flight fail, if that is applied after this command.
 void add_queue_sequencer_write(CommandBuilder& command);
 
@@ -42,8 +44,8 @@ struct TaskEnd {
 void add_task_end(const keyspace::View& view, const TaskName& name, ByteView key, const TaskEnd& end, RunChanges& runs,
                   CommandBuilder& command);
 // A task that an operator deletes is not done, so its name is free again.
-void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task, uint64_t keep_ms,
-                       CommandBuilder& command);
+void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task, const Queues& queues,
+                       uint64_t keep_ms, CommandBuilder& command);
 // Cancels a running task but keeps its place until its worker has stopped. The task is written again, which voids the
 // worker's guards, and is recalled as a pool's item is. The leader deletes it once it has no owner.
 void add_task_stop(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,

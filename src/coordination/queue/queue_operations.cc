@@ -110,7 +110,7 @@ Plan ConsumeOperation::plan(const OperationContext& context) {
   if (context.request.has_take()) {
     const Duration left = context.wait_left.value_or(wait_timeout(context.request).value_or(Duration()));
     record.take_wait_ms =
-        std::min(static_cast<uint64_t>(std::chrono::ceil<std::chrono::milliseconds>(left).count()), kTaskDelayMsMax);
+        std::min(static_cast<uint64_t>(std::chrono::ceil<std::chrono::milliseconds>(left).count()), kQueueTimeMsMax);
   }
   return command.put_record(record_key, encode(record), lease);
 }
@@ -132,7 +132,7 @@ Outcome ConsumeOperation::on_guard_failed(const OperationContext&, uint64_t) {
 
 std::optional<Duration> TakeOperation::wait_timeout(const v1::SessionRequest& request) const {
   if (request.take().up_to_ms() == 0) return std::nullopt;
-  return std::chrono::milliseconds(std::min<uint64_t>(request.take().up_to_ms(), kTaskDelayMsMax));
+  return std::chrono::milliseconds(std::min<uint64_t>(request.take().up_to_ms(), kQueueTimeMsMax));
 }
 
 Outcome TakeOperation::on_applied(const OperationContext& context, bool repeated) {
@@ -167,8 +167,8 @@ std::string_view EndTaskOperation::validate(const v1::SessionRequest& request) c
   if (const std::string_view fault = validate_task_name(claimed.queue, claimed.task); !fault.empty()) return fault;
   if (claimed.token <= 0) return "a token must be positive";
   if (request.failed().error().size() > kTaskErrorBytesMax) return "an error has at most 256 bytes";
-  if (request.postpone().delay_ms() > kTaskDelayMsMax) return "the delay must not exceed 30 days";
-  return request.failed().retry_after_ms() > kTaskDelayMsMax ? "the retry delay must not exceed 30 days"
+  if (request.postpone().delay_ms() > kTaskDelayMsMax) return "the delay must not exceed 400 days";
+  return request.failed().retry_after_ms() > kQueueTimeMsMax ? "the retry delay must not exceed 30 days"
                                                              : std::string_view();
 }
 

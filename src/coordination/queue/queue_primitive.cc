@@ -1,5 +1,7 @@
 #include "coordination/queue/queue_primitive.h"
 
+#include <algorithm>
+#include <chrono>
 #include <memory>
 #include <utility>
 
@@ -38,6 +40,7 @@ QueuePrimitive::QueuePrimitive(const SessionParts& parts, SessionItems& items)
                        std::make_unique<EndTaskOperation>(parts.backend, items, queues_));
   parts.operations.add(v1::SessionRequest::kEnqueue, std::make_unique<EnqueueOperation>(parts.backend, queues_));
   parts.operations.add(v1::SessionRequest::kEnqueueMany, std::make_unique<EnqueueOperation>(parts.backend, queues_));
+  parts.operations.add(v1::SessionRequest::kEnqueueAfter, std::make_unique<EnqueueOperation>(parts.backend, queues_));
   parts.operations.add(v1::SessionRequest::kEnqueueWithHeaders,
                        std::make_unique<EnqueueOperation>(parts.backend, queues_));
 }
@@ -90,6 +93,15 @@ void QueuePrimitive::work(Instant now) {
   if (queues_.has_work()) queues_.work(now, backend_.view(), options_.pool_keys_per_turn);
 }
 
+Duration QueuePrimitive::extension_of_timer(ByteView key) const {
+  // Each extension writes the result again, so it is never short.
+  constexpr Duration kExtensionMin = std::chrono::seconds(10);
+  const std::optional<TaskName> name = parse_task_record_key(key, kResultTimerPrefix);
+  if (!name || !queues_.is_awaited(backend_.view(), *name)) return {};
+  const std::optional<EndRecord> record = find_end_record(backend_.view(), *name);
+  return record ? std::max<Duration>(kExtensionMin, std::chrono::milliseconds(record->keep_ms)) : Duration();
+}
+
 // A retry must find the operation on whichever server it reaches.
 void QueuePrimitive::describe(StreamId /*stream*/, SessionId /*session*/, const v1::AttachSession& /*request*/,
                               v1::SessionAttached& out) {
@@ -130,6 +142,10 @@ void QueuePrimitive::add_metrics(const keyspace::Store& store, Instant now, std:
   add("retrying_tasks", "Tasks of a queue that wait for their next attempt. The state later includes them.",
       [&](const std::string& queue, const Summary& standing) {
         out += fmt::format("conclave_queue_retrying_tasks{{queue=\"{}\"}} {}\n", queue, standing.retrying);
+      });
+  add("blocked_tasks", "Tasks of a queue that wait for other tasks. The state later includes them.",
+      [&](const std::string& queue, const Summary& standing) {
+        out += fmt::format("conclave_queue_blocked_tasks{{queue=\"{}\"}} {}\n", queue, standing.blocked);
       });
   add("failing_seconds", "How long nearly all attempts of a queue have failed, if that is a minute or more.",
       [](const std::string& /*queue*/, const Summary& /*standing*/) {});

@@ -27,6 +27,8 @@ class QueuePrimitive final : public Primitive {
   void describe(StreamId stream, SessionId session, const v1::AttachSession& request,
                 v1::SessionAttached& out) override;
   void add_metrics(const keyspace::Store& store, Instant now, std::string& out) const override;
+  // Returns how much longer the timer must run, because it keeps a result that is awaited.
+  [[nodiscard]] Duration extension_of_timer(ByteView key) const;
   void check_state(StateCheck& check) const { queues_.check_state(check); }
 
  private:

@@ -5,6 +5,7 @@
 #include <google/protobuf/util/json_util.h>
 
 #include "base/types.h"
+#include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 
 namespace conclave::coordination {
@@ -21,16 +22,18 @@ std::string_view validate_settings(const v1::QueueSettings& settings) {
   if (settings.has_attempts() && (settings.attempts() == 0 || settings.attempts() > kTaskAttemptsSettingMax)) {
     return "attempts must be between 1 and 1,000";
   }
-  if (settings.backoff_ms() > kTaskDelayMsMax) return "the first back-off (backoff_ms) is at most 30 days";
-  if (settings.backoff_max_ms() > kTaskDelayMsMax) return "the longest back-off (backoff_max_ms) is at most 30 days";
+  if (settings.backoff_ms() > kQueueTimeMsMax) return "the first back-off (backoff_ms) is at most 30 days";
+  if (settings.backoff_max_ms() > kQueueTimeMsMax) return "the longest back-off (backoff_max_ms) is at most 30 days";
   if (settings.has_backoff_max_ms() && settings.backoff_ms() > settings.backoff_max_ms()) {
     return "the first back-off (backoff_ms) must not exceed the longest (backoff_max_ms)";
   }
   const double rate = settings.starts_per_second();
   const bool is_rate_in_range = rate >= kStartsPerSecondMin && rate <= kStartsPerSecondMax;
   if (rate != 0 && !is_rate_in_range) return "starts_per_second must be between 0.01 and 1,000,000, or 0 for no limit";
-  if (settings.keep_result_ms() > kTaskDelayMsMax) return "results are kept (keep_result_ms) for at most 30 days";
-  return settings.unique_for_ms() > kTaskDelayMsMax ? "unique_for_ms is at most 30 days" : std::string_view();
+  if (const auto fault = settings.on_dead().empty() ? std::nullopt : validate_pool_name(settings.on_dead()))
+    return *fault;
+  if (settings.keep_result_ms() > kQueueTimeMsMax) return "results are kept (keep_result_ms) for at most 30 days";
+  return settings.unique_for_ms() > kQueueTimeMsMax ? "unique_for_ms is at most 30 days" : std::string_view();
 }
 
 std::string encode(v1::QueueSettings settings) {
@@ -39,6 +42,7 @@ std::string encode(v1::QueueSettings settings) {
   if (settings.running_per_key_max() == 0) settings.clear_running_per_key_max();
   if (settings.unique_for_ms() == 0) settings.clear_unique_for_ms();
   if (settings.keep_result_ms() == 0) settings.clear_keep_result_ms();
+  if (settings.on_dead().empty()) settings.clear_on_dead();
   if (!settings.paused()) settings.clear_paused();
   google::protobuf::util::JsonPrintOptions options;
   options.preserve_proto_field_names = true;

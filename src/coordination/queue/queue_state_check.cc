@@ -68,11 +68,7 @@ void Queues::check_state(StateCheck& check) const {
   }
   enqueues_.for_each_place([&](LeaseId consumer) { tasks_by_session[consumer].insert(0); });
   consumers_.check_state(check, may_work_, tasks_by_session);
-}
-
-bool Queues::is_in_flight(ByteView queue, ByteView task) const {
-  return std::ranges::any_of(
-      in_flight_changes_, [&](const InFlightChange& change) { return change.task == task && change.queue == queue; });
+  awaited_.check_state(check);
 }
 
 void Queues::check_running_tasks(StateCheck& check, const QueueMap::value_type& entry) const {
@@ -102,6 +98,7 @@ void Queues::check_other_tasks(StateCheck& check, const QueueMap::value_type& en
   size_t waiting = 0;
   size_t delayed = 0;
   size_t retrying = 0;
+  size_t blocked = 0;
   size_t losses = 0;
   size_t ready_later = 0;
   check.for_each_key(item_key(entry.first, {}), [&](ByteView name, const keyspace::KeyValue& key) {
@@ -123,7 +120,16 @@ void Queues::check_other_tasks(StateCheck& check, const QueueMap::value_type& en
       if (queue.waiting.running_per_key_max() != 1 || !find_task_record(view, entry.first, key)) return;
       ++retrying;
       check.expect(queue.waiting.is_retrying(task), "task {} does not hold back its key", name);
+    } else if (queue.blocked.contains({key.create, task.name})) {
+      ++blocked;
+      const AwaitedTasks::Verdict verdict = awaited_.verdict_on(after_of(view, entry.first, key).value_or(v1::After()));
+      check.expect(!verdict.may_run, "task {} is blocked without a reason", name);
+      check.expect(verdict.error.empty() || parents_to_bury_.contains({entry.first, task.name}) ||
+                       is_in_flight(entry.first, name),
+                   "task {} is not going to die", name);
     } else if (const std::optional<Backlog::Kind> kind = queue.waiting.kind_of(task)) {
+      const std::optional<v1::After> after = after_of(view, entry.first, key);
+      check.expect(!after || awaited_.verdict_on(*after).may_run, "task {} is not listed as blocked", name);
       ++waiting;
       const std::optional<TaskRecord> record = record_with_loss(view, entry, key);
       check.expect(queue.waiting.runs_among_max_of(task) == (record ? enforced_runs_among_max(*record) : 0),
@@ -135,9 +141,38 @@ void Queues::check_other_tasks(StateCheck& check, const QueueMap::value_type& en
   });
   check.expect_count("waiting tasks", queue.waiting.size(), waiting);
   check.expect_count("delayed tasks", queue.delayed.size() + queue.retrying.size(), delayed);
+  check.expect_count("blocked tasks", queue.blocked.size(), blocked);
   check.expect_count("retrying tasks", queue.waiting.retrying_count(), retrying);
   check.expect_count("tasks that became ready after their put", queue.ready_later.size(), ready_later);
   check.expect_count("lost tasks", queue.losses.size(), losses);
+}
+
+// ---- Awaited tasks ----
+
+void AwaitedTasks::check_state(StateCheck& check) const {
+  check.begin("awaited tasks");
+  std::map<std::string, std::set<std::string, KeyLess>> parents_by_name;
+  check.for_each_record(kAfterRecordPrefix, [&](ByteView key, const keyspace::Record& stored) {
+    const AfterRecord record = decode_after_record(stored.value).value_or(AfterRecord());
+    for (const v1::Awaited& awaited : record.after.awaited()) parents_by_name[awaited.name()].emplace(key);
+  });
+  check.expect_count("names", awaited_.size(), parents_by_name.size());
+  for (const auto& [name, awaited] : awaited_) {
+    check.expect(awaited.parents == parents_by_name[name], "{} has the wrong parents", name);
+    const bool is_finished = AwaitedName(name).is_finished(check.view());
+    check.expect(awaited.stage == (is_finished ? Awaited::Stage::kCounted : Awaited::Stage::kUnfinished),
+                 "the index is wrong about whether {} is finished", name);
+    if (!is_finished) continue;
+    EndCount ended;
+    bool has_failure = false;
+    (void)AwaitedName(name).scan_ends(check.view(), {}, SIZE_MAX - 1, [&](ByteView task, const EndRecord& record) {
+      ended.add(AwaitedName(name), task);
+      has_failure = has_failure || !is_done(record.ending);
+      return true;
+    });
+    check.expect(ended == awaited.ended && has_failure != awaited.failure.empty(), "the ends of {} are miscounted",
+                 name);
+  }
 }
 
 // ---- The backlog of one queue ----

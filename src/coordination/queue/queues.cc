@@ -40,6 +40,8 @@ void Queues::begin_rebuild() {
   if (!enqueues_.by_queue().empty()) enqueues_.restore_places(backend_.view());
   pending_changes_.clear();
   tasks_to_clean_up_.clear();
+  awaited_.begin_rebuild(garbage_);
+  garbage_.take(parents_to_bury_);
   queues_with_results_due_.clear();
   queues_to_plan_.clear();
   passed_over_queues_.clear();
@@ -55,6 +57,7 @@ void Queues::begin_rebuild() {
 }
 
 void Queues::reload(ByteView name) {
+  awaited_.reload(name);
   const auto found = queues_.find(name);
   if (found == queues_.end()) return;
   Queue& queue = found->second;
@@ -79,10 +82,12 @@ void Queues::on_event(Instant now, const keyspace::View& view, const keyspace::A
     const ByteView name = key.substr(kQueueKeyPrefix.size());
     return event.is_tombstone() ? forget_queue(name) : declare_queue(now, name, event.value());
   }
-  if (queues_.empty()) return;
+  if (!needs_events()) return;
   const bool is_owner = has_prefix(key, kOwnershipKeyPrefix);
   const std::optional<PoolItemName> name = parse_item_key(is_owner ? key.substr(kOwnershipKeyPrefix.size()) : key);
   if (!name) return;
+  if (!awaited_.empty() && (!is_owner || event.is_tombstone()))
+    awaited_.on_task_changed(is_owner ? key.substr(kOwnershipKeyPrefix.size()) : key, event.is_tombstone());
   if (!held_runs_.empty() && event.is_tombstone()) {
     if (const ByteView prefix = run_prefix_in(name->item); !prefix.empty()) release_runs(prefix);
   }
@@ -153,8 +158,16 @@ void Queues::on_record(Instant now, const keyspace::View& view, ByteView key) {
       found->second.failures.set_recorded_streak(now, failing->lease, recorded_streak(view, *failing));
     return;
   }
-  if (has_prefix(key, kResultTimerPrefix)) return pay_for_result(now, view, key);
-  std::optional<TaskName> name = parse_task_record_key(key, kTaskRecordPrefix);
+  if (has_prefix(key, kResultTimerPrefix)) {
+    const std::optional<TaskName> ended =
+        awaited_.empty() ? std::nullopt : parse_task_record_key(key, kResultTimerPrefix);
+    if (ended && view.system_record(key) == nullptr)
+      awaited_.on_task_changed(item_key(ended->queue, ended->task), false);
+    return pay_for_result(now, view, key);
+  }
+  std::optional<TaskName> name = parse_task_record_key(key, kAfterRecordPrefix);
+  if (name) awaited_.on_after_record(view, key);
+  if (!name) name = parse_task_record_key(key, kTaskRecordPrefix);
   if (!name) name = parse_task_record_key(key, kDelayRecordPrefix);
   // Writing a timer delays no task by itself: the same command puts or releases the task, or the timer existed.
   if (!name && view.system_record(key) == nullptr) name = parse_task_record_key(key, kTaskTimerPrefix);
@@ -212,6 +225,12 @@ void Queues::after_entry(const keyspace::View& view, size_t keys_max) {
 void Queues::work(Instant now, const keyspace::View& view, size_t keys_max) {
   changed_at_ = now;
   garbage_.free_some(keys_max);
+  if (awaited_.has_work()) {
+    awaited_.work(view, keys_max, [&](const TaskName& parent) {
+      // A task that the command in flight assigns must not return to its line.
+      if (!is_in_flight(parent.queue, parent.task)) refresh_task(view, {.queue = parent.queue, .task = parent.task});
+    });
+  }
   keys_max -= process_changes(view, keys_max);
   if (keys_max == 0) return;
   if (is_listing_queues_) {
@@ -278,6 +297,7 @@ void Queues::discard_tasks(QueueMap::value_type& entry) {
   garbage_.take(queue.waiting);
   garbage_.take(queue.delayed);
   garbage_.take(queue.retrying);
+  garbage_.take(queue.blocked);
   queue.is_loaded = false;
   queue.starts_in_flight = 0;
   for (InFlightChange& change : in_flight_changes_) {
@@ -334,7 +354,12 @@ void Queues::refresh_task(const keyspace::View& view, const Change& changed) {
     queue.waiting.remove(changed.created, name);
     erase_name(queue.ready_later, name);
   }
-  const bool was_delayed = erase_name(queue.delayed, name) || erase_name(queue.retrying, name);
+  bool was_delayed = erase_name(queue.delayed, name) || erase_name(queue.retrying, name);
+  if (!queue.blocked.empty()) {
+    queue.blocked.erase({changed.created == created ? Revision() : changed.created, std::string(name)});
+    if (queue.blocked.erase({created, std::string(name)}) > 0) was_delayed = true;
+  }
+  if (!parents_to_bury_.empty()) parents_to_bury_.erase({found->first, std::string(name)});
   const bool has_stopped = task && !owner && !is_new && is_cancelled(view, changed.queue, *task);
   if (has_stopped) tasks_to_clean_up_.emplace(found->first, name);
   if (!task || owner || has_stopped) {
@@ -349,6 +374,9 @@ void Queues::refresh_task(const keyspace::View& view, const Change& changed) {
     } else {
       queue.waiting.remove(created, name);
     }
+  } else if (note_if_blocked(view, *found, *task)) {
+    erase_name(queue.ready_later, name);
+    queue.waiting.remove(created, name);
   } else {
     Task listed{.created = created, .name = std::string(name)};
     if (was_delayed || was_running) queue.ready_later[listed.name] = changed_at_;
@@ -360,6 +388,11 @@ void Queues::refresh_task(const keyspace::View& view, const Change& changed) {
     queue.waiting.add(std::move(listed), kind_of_task(record), record ? enforced_runs_among_max(*record) : 0,
                       record && record->is_postponed ? record->as_of : Revision());
   }
+}
+
+bool Queues::is_in_flight(ByteView queue, ByteView task) const {
+  return std::ranges::any_of(
+      in_flight_changes_, [&](const InFlightChange& change) { return change.task == task && change.queue == queue; });
 }
 
 void Queues::refresh_owner(const keyspace::View& view, QueueMap::value_type& entry, ByteView name,
@@ -546,8 +579,9 @@ std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
   const Queue& known = found->second;
   Summary out{.waiting = known.waiting.size(),
               .running = known.running.size(),
-              .delayed = known.delayed.size() + known.retrying.size(),
+              .delayed = known.delayed.size() + known.retrying.size() + known.blocked.size(),
               .retrying = known.retrying.size(),
+              .blocked = known.blocked.size(),
               .workers = consumers_.all_for(queue).size(),
               .workers_without_permission = consumers_.count_forbidden_for(queue),
               .plain_puts = known.plain_puts,

@@ -31,6 +31,7 @@
 #include "coordination/common/proposal_outcome.h"
 #include "coordination/common/revision_times.h"
 #include "coordination/queue/attempt_history.h"
+#include "coordination/queue/awaited_tasks.h"
 #include "coordination/queue/backlog.h"
 #include "coordination/queue/blame.h"
 #include "coordination/queue/consumers.h"
@@ -63,7 +64,7 @@ class Queues {
   // Loads one queue again, if it exists, after deletions that on_event() was not told about. The others go on.
   void reload(ByteView name);
   [[nodiscard]] bool contains(ByteView queue) const { return queues_.contains(queue); }
-  [[nodiscard]] bool needs_events() const { return !queues_.empty(); }
+  [[nodiscard]] bool needs_events() const { return !queues_.empty() || !awaited_.empty(); }
   void record_revision_time(Instant now, Revision revision) {
     changed_at_ = now;
     revision_times_.record_revision(now, revision);
@@ -73,13 +74,20 @@ class Queues {
                 const keyspace::Version& event);
   void on_record(Instant now, const keyspace::View& view, ByteView key);
   void on_outage(Instant now) { consumers_.on_outage(now); }
-  [[nodiscard]] bool has_work() const { return !pending_changes_.empty() || is_loading() || !garbage_.empty(); }
+  [[nodiscard]] bool has_work() const {
+    return !pending_changes_.empty() || is_loading() || !garbage_.empty() || awaited_.has_work();
+  }
   // Processes the queued changes after an entry. A backlog of more than `keys_max` is left to work().
   void after_entry(const keyspace::View& view, size_t keys_max);
   // Processes up to `keys_max` keys that have changed or have not been loaded yet.
   void work(Instant now, const keyspace::View& view, size_t keys_max);
   // Returns the settings in the view, which are parsed only if the index does not have them.
   [[nodiscard]] v1::QueueSettings settings_of(const keyspace::View& view, ByteView queue) const;
+
+  // Returns whether a task awaits this one, so that its end record must be written and kept.
+  [[nodiscard]] bool is_awaited(const keyspace::View& view, const TaskName& name) const {
+    return awaited_.is_awaited(view, name);
+  }
 
   // ---- The leader's decisions ----
   void set_leader_term(Term term);
@@ -95,7 +103,7 @@ class Queues {
   void tick(Instant now) { pacer_.tick(now); }
   [[nodiscard]] bool has_decisions() const {
     return may_propose() && (!queues_to_plan_.empty() || !tasks_to_clean_up_.empty() || !streaks_to_record_.empty() ||
-                             may_have_no_queue_ || enqueues_.has_unknown());
+                             may_have_no_queue_ || enqueues_.has_unknown() || are_burials_due_);
   }
 
   // ---- The leader's own enqueues ----
@@ -116,6 +124,7 @@ class Queues {
     size_t running = 0;
     size_t delayed = 0;
     size_t retrying = 0;  // these count as delayed too
+    size_t blocked = 0;   // and so do these
     size_t workers = 0;
     size_t workers_without_permission = 0;
     uint64_t plain_puts = 0;  // since this server has loaded the queue
@@ -152,6 +161,8 @@ class Queues {
   // ones.
   [[nodiscard]] std::vector<std::string> delayed_tasks(const std::string& queue, bool are_retrying, ByteView from,
                                                        size_t count) const;
+  // As QueueDescription.cycle. The queue must exist.
+  [[nodiscard]] std::vector<std::string> find_cycle(const keyspace::View& view, const std::string& queue) const;
   [[nodiscard]] Duration age_of(Instant now, Revision revision) const { return revision_times_.age_of(now, revision); }
   void check_state(StateCheck& check) const;
 
@@ -172,6 +183,9 @@ class Queues {
     Backlog waiting;
     std::set<std::string, std::less<>> delayed;  // without the retrying ones
     std::set<std::string, std::less<>> retrying;
+    // The tasks that are due but await others, or are about to die of them, by their create revisions.
+    std::set<std::pair<Revision, std::string>> blocked;
+    Instant weigh_at{};  // no sooner is it asked again whether awaited results hold it back
     // The waiting tasks that became ready after their put, at the end of a delay or of an attempt.
     std::map<std::string, Instant, std::less<>> ready_later;
     RunningTasks running;
@@ -223,6 +237,7 @@ class Queues {
                                                                   const keyspace::KeyValue& task);
   [[nodiscard]] QueueMap::iterator find_queue(ByteView name);
   void refresh_consumer(Instant now, const keyspace::View& view, LeaseId lease, bool loaded);
+  [[nodiscard]] bool is_in_flight(ByteView queue, ByteView task) const;
   void queue_change(const Change& changed);
   size_t process_changes(const keyspace::View& view, size_t keys_max);
   void refresh_task(const keyspace::View& view, const Change& changed);
@@ -283,6 +298,20 @@ class Queues {
   // Lets the held runs whose names have this prefix be considered again.
   void release_runs(ByteView prefix);
 
+  // ---- parents.cc ----
+  [[nodiscard]] static std::optional<v1::After> after_of(const keyspace::View& view, ByteView queue,
+                                                         const keyspace::KeyValue& task);
+  [[nodiscard]] bool note_if_blocked(const keyspace::View& view, QueueMap::value_type& entry,
+                                     const keyspace::KeyValue& task);
+  // Guards that the awaited tasks are finished. Returns false, and takes the task out of its line, if they are not.
+  [[nodiscard]] bool admit_parent(const Choice& choice, Command& out);
+  void bury_parents(Command& out);
+  // Returns false if the task must die but cannot now.
+  [[nodiscard]] bool try_to_bury(const TaskName& name, Command& out);
+  void add_end_of_deleted_child(const keyspace::View& view, const QueueMap::value_type& entry, ByteView task,
+                                CommandBuilder& command) const;
+  void weigh_families(Command& out, const QueueMap::value_type& held_back);
+
   // ---- assignment_with_enqueue.cc ----
   [[nodiscard]] bool may_have_other_task_for(LeaseId lease) const;
   // Counts that many tasks at the least loaded consumers, and returns the consumer of each. It takes all or none.
@@ -291,7 +320,6 @@ class Queues {
   void guard_earlier_starts(const std::string& name, CommandBuilder& command) const;
 
   // ---- queue_state_check.cc ----
-  [[nodiscard]] bool is_in_flight(ByteView queue, ByteView task) const;
   void check_running_tasks(StateCheck& check, const QueueMap::value_type& entry) const;
   void check_other_tasks(StateCheck& check, const QueueMap::value_type& entry) const;
 
@@ -308,6 +336,12 @@ class Queues {
   std::set<std::pair<std::string, std::string>> tasks_to_clean_up_;
   // The queues that keep results and may have running tasks. Most queues are idle, and a command must not visit them.
   std::vector<QueueMap::value_type*> queues_with_results_due_;
+  AwaitedTasks awaited_;
+  // Some may have been saved since. A command that fails to bury one has it listed again.
+  std::set<std::pair<std::string, std::string>> parents_to_bury_;
+  std::pair<std::string, std::string> next_parent_to_bury_;
+  bool are_burials_due_ = false;
+  Instant bury_again_at_ = kNever;
   RevisionTimes revision_times_;
   Instant changed_at_{};  // of the last entry or slice of work
   Garbage garbage_;

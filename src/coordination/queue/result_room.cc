@@ -59,6 +59,13 @@ int64_t ResultRoom::held_by_namespace_of(ByteView queue) const {
   return stored + (reserved == reserved_by_namespace_.end() ? 0 : reserved->second);
 }
 
+ResultRoom::Share ResultRoom::share_of(const keyspace::View& view, const ClusterQuota& cluster, ByteView queue) {
+  const keyspace::Namespace* const space = view.namespaces().of_name(queue);
+  if (const int64_t quota = own_quota_of(space); quota > 0)
+    return {.owner = id_of(space), .bytes = quota / kQuotaPerResultsShare};
+  return {.bytes = cluster.quota_bytes / kQuotaPerResultsShare};
+}
+
 int64_t ResultRoom::room_in_share(ByteView queue) const {
   const int64_t held = held_by_namespace_of(queue);
   const int64_t left_to_siblings = held_by(queue) / kHeldPerFreeByteMax;

@@ -35,6 +35,12 @@ class ResultRoom {
   // Returns about how many bytes of results the queue can have before it is held back, or zero if there is no limit.
   [[nodiscard]] int64_t limit_of(ByteView queue) const;
 
+  struct Share {
+    keyspace::NamespaceId owner;  // unset for the one that the namespaces without a quota have together
+    int64_t bytes = 0;            // zero means no limit
+  };
+  [[nodiscard]] static Share share_of(const keyspace::View& view, const ClusterQuota& cluster, ByteView queue);
+
  private:
   [[nodiscard]] int64_t room_of(ByteView queue) const;
   [[nodiscard]] int64_t room_in_share(ByteView queue) const;

@@ -25,7 +25,9 @@ bool is_in_state(const v1::TaskDescription& task, v1::TaskFilter filter) {
       return task.state() == v1::RUNNING;
     case v1::ONLY_DELAYED:
     case v1::ONLY_RETRYING:
-      return task.state() == v1::LATER && task.retrying() == (filter == v1::ONLY_RETRYING);
+      return task.state() == v1::LATER && !task.blocked() && task.retrying() == (filter == v1::ONLY_RETRYING);
+    case v1::ONLY_BLOCKED:
+      return task.blocked();
     default:
       return true;
   }
@@ -63,9 +65,10 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
   // be, so that a million others do not hide them.
   [[nodiscard]] std::optional<std::string> add_next_tasks(const std::string& from) {
     const v1::TaskFilter only = request().only();
-    if (only == v1::ONLY_DELAYED || only == v1::ONLY_RETRYING) {
+    if (only == v1::ONLY_DELAYED || only == v1::ONLY_RETRYING || only == v1::ONLY_BLOCKED) {
       const std::vector<std::string> names =
-          queues().delayed_tasks(queue(), only == v1::ONLY_RETRYING, from, kTasksPerStep);
+          only == v1::ONLY_BLOCKED ? parents_from(from)
+                                   : queues().delayed_tasks(queue(), only == v1::ONLY_RETRYING, from, kTasksPerStep);
       const bool has_room = std::ranges::all_of(names, [&](const std::string& name) { return add_by_name(name); });
       return has_room && names.size() == kTasksPerStep ? std::optional(names.back() + '\0') : std::nullopt;
     }
@@ -75,6 +78,15 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
           return only == v1::ONLY_RUNNING ? add_by_name(name) : add_to_page(key);
         });
     return next ? std::optional(next->substr(prefix.size())) : std::nullopt;
+  }
+  [[nodiscard]] std::vector<std::string> parents_from(const std::string& from) {
+    const std::string prefix = record_key_of_task(kAfterRecordPrefix, {.queue = queue(), .task = {}});
+    std::vector<std::string> names;
+    view().scan_records(prefix, prefix + from, kTasksPerStep, [&](ByteView key, const keyspace::Record& /*record*/) {
+      names.emplace_back(key.substr(prefix.size()));
+      return true;
+    });
+    return names;
   }
   [[nodiscard]] bool add_by_name(ByteView name) {
     const std::optional<keyspace::KeyValue> key = view().get(item_key(queue(), name));
@@ -138,7 +150,7 @@ class CancelTaskCall final : public TaskCall<v1::CancelTask> {
     } else {
       // Only a start sets room aside. Thousands of cancelled timeouts would hold back the namespace's other queues.
       const uint64_t keep_ms = is_running ? queues().keep_ms_of_end(state, found->queue, settings, found->key, 0) : 0;
-      add_task_deletion(state, found->queue, found->key, keep_ms, command);
+      add_task_deletion(state, found->queue, found->key, queues(), keep_ms, command);
       if (is_running) erase_as(Ending::kCancelled, owner_key, command);
     }
     write_command(command.build());

@@ -196,7 +196,7 @@ bool TaskCleanup::add_shortening(const TaskName& name, CommandBuilder& command) 
   std::optional<EndRecord> record = find_end_record(view, name);
   if (!record || !is_queue(view, name.queue)) return false;
   const uint64_t keep_ms = queues_.settings_of(view, name.queue).keep_result_ms();
-  if (record->keep_ms != 0 && record->keep_ms <= keep_ms) return false;
+  if ((record->keep_ms != 0 && record->keep_ms <= keep_ms) || queues_.is_awaited(view, name)) return false;
   const std::string key = record_key_of_task(kResultTimerPrefix, name);
   const Duration left = timers_.time_left(now_, key).value_or(Duration());
   const auto left_ms = static_cast<uint64_t>(std::chrono::ceil<std::chrono::milliseconds>(left).count());

@@ -6,8 +6,10 @@
 #include <utility>
 
 #include "base/key_layout.h"
+#include "base/to_text.h"
 #include "coordination/queue/blame.h"
 #include "coordination/timer/timers.h"
+#include "coordination/work/after_record.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/task_attachments.h"
 
@@ -16,6 +18,20 @@ namespace {
 
 int64_t milliseconds_left(InspectionHost& host, const std::string& timer) {
   return to_milliseconds(with_drift_margin(host.timers().time_left(host.now(), timer).value_or(Duration())));
+}
+
+void add_awaited(InspectionHost& host, const v1::After& after, v1::TaskDescription& task) {
+  const keyspace::KeyspaceView view(host.keyspace());
+  const access::Check caller = host.check_caller();
+  for (const v1::Awaited& awaited : after.awaited()) {
+    const AwaitedName name(awaited.name());
+    v1::AwaitedState& state = *task.add_awaited();
+    state.set_name(awaited.name());
+    state.set_unfinished(name.count_tasks(view));
+    const std::optional<keyspace::KeyValue> first = name.first_task(view);
+    if (first && (caller.may_monitor() || caller.may_read_below(name.queue())))
+      state.set_first_unfinished(to_text(first->key));
+  }
 }
 
 v1::TaskDescription describe_with_values(InspectionHost& host, const FoundTask& found) {
@@ -68,7 +84,9 @@ std::optional<v1::TaskDescription> describe_latest(InspectionHost& host, const T
   }
   const std::optional<EndRecord> end = end_of(host, name);
   if (end && end->ending == Ending::kCancelled) return std::nullopt;
-  if (end && end->ending == Ending::kDone) return describe_done(host, name, end);
+  // The record of a task that a transaction has deleted is only for its parent, and comes a moment after the deletion.
+  if (end && end->ending == Ending::kDone)
+    return describe_done(host, name, end->state == v1::NO_RESULT ? std::nullopt : end);
   const bool has_dead_letter = found && !is_superseded(view, found->queue, found->key);
   if (!end) return has_dead_letter ? describe_with_values(host, *found) : describe_done(host, name, std::nullopt);
   // A worker on QUEUE.dead may have taken the dead letter, or have failed it with an error of its own.
@@ -115,6 +133,13 @@ v1::TaskDescription describe_task(InspectionHost& host, ByteView queue, const ke
     task.set_state(v1::LATER);
     task.set_retrying(is_failure(found));
     task.set_due_in_ms(milliseconds_left(host, task_timer_key({.queue = queue, .task = name})));
+  }
+  if (const std::optional<v1::After> after = find_after(view, queue, key)) add_awaited(host, *after, task);
+  const auto is_unfinished = [](const v1::AwaitedState& awaited) { return awaited.unfinished() > 0; };
+  if (task.state() == v1::WAITING && !queue.ends_with(kDeadSide) &&
+      std::ranges::any_of(task.awaited(), is_unfinished)) {
+    task.set_state(v1::LATER);
+    task.set_blocked(true);
   }
   return task;
 }

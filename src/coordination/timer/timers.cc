@@ -221,9 +221,11 @@ std::optional<Proposal> Timers::next_proposal(Instant now) {
   CommandBuilder command;
   command.if_record_written_at(kClockRecordKey, last == nullptr ? LogIndex() : last->last_write_index);
   const Batch batch = next_batch(now);
-  for (const std::string* const key : batch.ends) add_end(*key, command);
+  size_t ended = 0;
+  for (const std::string* const key : batch.ends) {
+    if (add_end(now, *key, command)) ++ended;
+  }
   for (const std::string* const key : batch.starts) add_start(now, *key, command);
-  const size_t ended = batch.ends.size();
   if (ended == timers_.size() && !next_key_to_load_) {
     command.erase_record(kClockRecordKey);
   } else {
@@ -266,15 +268,23 @@ Timers::Batch Timers::next_batch(Instant now) {
   return batch;
 }
 
-void Timers::add_end(const std::string& key, CommandBuilder& command) const {
+bool Timers::add_end(Instant now, const std::string& key, CommandBuilder& command) const {
   const keyspace::Record& record = *backend_.view().system_record(key);
-  REACHED(timer_ended);
   command.if_record_written_at(key, record.last_write_index);
+  if (const Duration more = extension_ ? extension_(key) : Duration(); more > Duration()) {
+    REACHED(timer_extended);
+    const ByteView payload = decode_timer(record.value).value_or(TimerRecord()).payload;
+    command.put_record(key, encode(TimerRecord{.is_started = true, .time = clock_at(now) + more, .payload = payload}),
+                       record.lease);
+    return false;
+  }
+  REACHED(timer_ended);
   if (record.lease.is_set()) {
     command.revoke(record.lease);
   } else {
     command.erase_record(key);
   }
+  return true;
 }
 
 void Timers::add_start(Instant now, const std::string& key, CommandBuilder& command) const {

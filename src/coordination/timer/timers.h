@@ -12,6 +12,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "coordination/common/decision_pacer.h"
@@ -33,6 +34,10 @@ class Timers final : public Primitive {
   // Call this when a voter may have lost its count of the time, or is about to. The ticks then start from their
   // shortest interval again.
   void hasten_ticks(Instant now) { hastened_at_ = now; }
+
+  // Before a timer ends, the leader asks this for how much longer it must run. Zero lets it end.
+  using Extension = std::function<Duration(ByteView key)>;
+  void set_extension(Extension extension) { extension_ = std::move(extension); }
 
   void on_applied(Instant now, const keyspace::Applied& applied) override;
   void rebuild() override;
@@ -83,11 +88,13 @@ class Timers final : public Primitive {
   void count_delay(const TimerMap::value_type& entry, int change);
   void reassign_some();
   [[nodiscard]] Batch next_batch(Instant now);
-  void add_end(const std::string& key, CommandBuilder& command) const;
+  // Returns false if it has extended the timer instead.
+  [[nodiscard]] bool add_end(Instant now, const std::string& key, CommandBuilder& command) const;
   void add_start(Instant now, const std::string& key, CommandBuilder& command) const;
 
   const CoordinatorOptions& options_;
   SessionsBackend& backend_;
+  Extension extension_;
   TimerMap timers_;
   // Their keys point into timers_.
   NamespaceLines<Duration> started_by_due_;

@@ -97,7 +97,7 @@ bool decode(ByteView bytes, ConsumerRecord& out) {
   record.takes_turns = takes_turns;
   for (uint64_t i = 0; i < count && reader.ok(); ++i) record.queues.emplace_back(reader.sized());
   if (version == kLevel6FormatVersion) record.take_wait_ms = reader.varint();
-  if (!reader.finished() || record.take_wait_ms.value_or(0) > kTaskDelayMsMax) return false;
+  if (!reader.finished() || record.take_wait_ms.value_or(0) > kQueueTimeMsMax) return false;
   out = std::move(record);
   return true;
 }
@@ -282,7 +282,7 @@ std::optional<uint64_t> decode_unique_mark(ByteView bytes) {
   ByteReader reader(bytes);
   const uint8_t version = reader.fixed<uint8_t>();
   const uint64_t unique_for_ms = reader.varint();
-  if (!reader.finished() || version != kFormatVersion || unique_for_ms > kTaskDelayMsMax) return std::nullopt;
+  if (!reader.finished() || version != kFormatVersion || unique_for_ms > kQueueTimeMsMax) return std::nullopt;
   return unique_for_ms;
 }
 

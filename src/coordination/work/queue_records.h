@@ -39,7 +39,9 @@ inline constexpr uint32_t kTasksPerConsumerMax = 1000;
 inline constexpr int64_t kTasksPerQueueMax = 1'000'000;  // per queue
 inline constexpr size_t kTaskBytesMax = size_t{64} << 10;
 inline constexpr size_t kTaskErrorBytesMax = 256;
-inline constexpr uint64_t kTaskDelayMsMax = uint64_t{30} * 24 * 3600 * 1000;
+inline constexpr uint64_t kTaskDelayMsMax = uint64_t{400} * 24 * 3600 * 1000;
+// The limit of back-offs, and of how long names and results are kept.
+inline constexpr uint64_t kQueueTimeMsMax = uint64_t{30} * 24 * 3600 * 1000;
 // A task moves to the dead-letter queue after this many failed attempts, unless its queue has a setting.
 inline constexpr uint32_t kTaskAttemptsDefault = 10;
 inline constexpr uint32_t kTaskAttemptsSettingMax = 1000;

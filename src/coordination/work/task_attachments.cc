@@ -76,9 +76,9 @@ void add_headers(const TaskName& name, ByteView encoded, CommandBuilder& command
 
 // ---- Stack traces ----
 
-std::string_view cut_stack_trace(std::string_view text) {
-  if (text.size() <= kStackTraceBytesMax) return text;
-  size_t end = kStackTraceBytesMax;
+std::string_view cut_text(std::string_view text, size_t bytes_max) {
+  if (text.size() <= bytes_max) return text;
+  size_t end = bytes_max;
   while (end > 0 && (static_cast<uint8_t>(text[end]) & 0xC0U) == 0x80U) --end;
   return text.substr(0, end);
 }
@@ -113,13 +113,14 @@ std::optional<EndRecord> decode_end_record(ByteView bytes) {
     record.keep_ms = reader.varint();
     attempts = reader.varint();
     state = reader.fixed<uint8_t>();
-    if (record.keep_ms == 0 || record.keep_ms > kTaskDelayMsMax) return std::nullopt;
+    if (record.keep_ms == 0 || record.keep_ms > kQueueTimeMsMax) return std::nullopt;
   }
   record.value = reader.sized();
   const uint64_t ended_at = reader.varint();
   const bool has_failed = record.ending == Ending::kDead || record.ending == Ending::kCancelled;
-  if (!reader.finished() || !v1::ResultState_IsValid(state) || (state == v1::NO_RESULT) != has_failed ||
-      (!has_failed && record.ending != Ending::kDone) || attempts > kTaskAttemptsSettingMax || ended_at > INT64_MAX) {
+  if (!reader.finished() || !v1::ResultState_IsValid(state) || (has_failed && state != v1::NO_RESULT) ||
+      (state == v1::NO_RESULT && record.keep_ms == 0) || (!has_failed && record.ending != Ending::kDone) ||
+      attempts > kTaskAttemptsSettingMax || ended_at > INT64_MAX) {
     return std::nullopt;
   }
   record.state = static_cast<v1::ResultState>(state);

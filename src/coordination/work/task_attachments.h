@@ -47,7 +47,10 @@ void add_headers(const TaskName& name, ByteView encoded, CommandBuilder& command
 // ---- Stack traces ----
 
 // Returns the beginning that can be kept. It ends with a whole character.
-[[nodiscard]] std::string_view cut_stack_trace(std::string_view text);
+[[nodiscard]] std::string_view cut_text(std::string_view text, size_t bytes_max);
+[[nodiscard]] inline std::string_view cut_stack_trace(std::string_view text) {
+  return cut_text(text, kStackTraceBytesMax);
+}
 // Returns an empty view unless the record, which must be the task's, has a stack trace.
 [[nodiscard]] std::string_view find_stack_trace(const keyspace::View& view, const TaskName& name,
                                                 const TaskRecord& record);
@@ -59,7 +62,7 @@ void add_stack_trace(const TaskName& name, std::string_view text, CommandBuilder
 // Below feature level 13, only a task that is done has one.
 struct EndRecord {
   Ending ending = Ending::kDone;            // or kDead, or kCancelled
-  v1::ResultState state = v1::RESULT_KEPT;  // NO_RESULT unless it is done
+  v1::ResultState state = v1::RESULT_KEPT;  // NO_RESULT unless its worker has reported it as done
   ByteView value;                           // the result that is kept, or the error of a dead task
   uint32_t attempts = 0;                    // the failed ones
   uint64_t keep_ms = 0;                     // the queue's keep_result that it is kept for; zero below level 13

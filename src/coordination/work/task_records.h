@@ -10,6 +10,7 @@
 #include <string_view>
 
 #include "coordination/common/timer_record.h"
+#include "coordination/work/after_record.h"
 #include "coordination/work/queue_records.h"
 #include "coordination/work/task_attachments.h"
 #include "keyspace/interface.h"
@@ -38,6 +39,7 @@ inline constexpr auto kTaskRecordKinds = std::to_array<TaskRecordKind>({
     {.prefix = kDelayRecordPrefix, .span = TaskRecordKind::Span::kUntilPutAgain},
     {.prefix = kUniqueMarkPrefix, .span = TaskRecordKind::Span::kWhileTaskExists},
     {.prefix = kHeadersRecordPrefix, .span = TaskRecordKind::Span::kUntilPutAgain},
+    {.prefix = kAfterRecordPrefix, .span = TaskRecordKind::Span::kUntilPutAgain},
     {.prefix = kStackTraceRecordPrefix, .span = TaskRecordKind::Span::kWhileFailureLasts},
     {.prefix = kResultTimerPrefix, .span = TaskRecordKind::Span::kUntilNameIsUsedAgain},
     {.prefix = kDoneTimerPrefix, .span = TaskRecordKind::Span::kUntilTimerEnds},
@@ -66,6 +68,7 @@ static_assert(std::ranges::all_of(kTaskRecordKinds, [](const TaskRecordKind& kin
   if (!task) return false;
   if (kind.prefix == kTaskRecordPrefix) return find_task_record(view, name.queue, *task).has_value();
   if (kind.prefix == kHeadersRecordPrefix) return !find_headers(view, name.queue, *task).empty();
+  if (kind.prefix == kAfterRecordPrefix) return find_after(view, name.queue, *task).has_value();
   return delay_applies_to(kind.prefix, value, *task);
 }
 

@@ -52,7 +52,8 @@ inline constexpr auto kOwnedKeyKinds =
                               {.start = kQueueKeyPrefix},
                               {.start = kScheduleKeyPrefix}});
 inline constexpr auto kOwnedRecordKinds =
-    std::to_array<OwnedKind>({{.start = "balance/"},
+    std::to_array<OwnedKind>({{.start = "after/"},
+                              {.start = "balance/"},
                               {.start = "candidate/"},
                               {.start = "claim/", .is_followed_by_key = true},
                               {.start = "closed/"},

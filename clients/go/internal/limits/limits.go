@@ -65,8 +65,14 @@ const TasksPerWorkerMax = 1000
 // TaskAttemptsMax limits the attempts of a task.
 const TaskAttemptsMax = 1000
 
-// TaskDelayMax limits a task's delay, and the other times of a queue.
-const TaskDelayMax = 2592000000 * time.Millisecond
+// TaskDelayMax limits the delay of a task that is enqueued or postponed.
+const TaskDelayMax = 34560000000 * time.Millisecond
+
+// QueueTimeMax limits the delay before a retry, and the times in a queue's settings.
+const QueueTimeMax = 2592000000 * time.Millisecond
+
+// AwaitedMax limits the names and prefixes that a task awaits.
+const AwaitedMax = 16
 
 // LateMax limits the limit on how late a schedule's run may be.
 const LateMax = 31622400000 * time.Millisecond

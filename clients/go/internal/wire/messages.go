@@ -325,11 +325,38 @@ func (m *Header) read(r reader) {
 	}
 }
 
+type Awaited struct {
+	Name               string `json:"name,omitempty"`
+	Count              uint32 `json:"count,omitempty"`
+	WorkersKeepResults bool   `json:"workers_keep_results,omitempty"`
+	Present            uint32 `json:"present,omitempty"`
+}
+
+func (m *Awaited) Append(b []byte) []byte {
+	b = appendString(b, 1, m.Name)
+	b = appendNumber(b, 2, m.Count)
+	b = appendBool(b, 3, m.WorkersKeepResults)
+	b = appendNumber(b, 4, m.Present)
+	return b
+}
+
+type After struct {
+	Awaited           []Awaited `json:"awaited,omitempty"`
+	RunsAfterFailures bool      `json:"runs_after_failures,omitempty"`
+}
+
+func (m *After) Append(b []byte) []byte {
+	b = appendMessages(b, 1, m.Awaited)
+	b = appendBool(b, 2, m.RunsAfterFailures)
+	return b
+}
+
 type NewTask struct {
 	Task    string   `json:"task,omitempty"`
 	Payload []byte   `json:"payload,omitempty"`
 	DelayMs Uint     `json:"delay_ms,omitempty"`
 	Headers []Header `json:"headers,omitempty"`
+	After   After    `json:"after,omitempty"`
 }
 
 func (m *NewTask) Append(b []byte) []byte {
@@ -337,6 +364,7 @@ func (m *NewTask) Append(b []byte) []byte {
 	b = appendBytes(b, 2, m.Payload)
 	b = appendNumber(b, 3, m.DelayMs)
 	b = appendMessages(b, 4, m.Headers)
+	b = appendMessage(b, 5, &m.After)
 	return b
 }
 
@@ -436,6 +464,7 @@ type SessionRequest struct {
 	Postpone           *Postpone      `json:"postpone,omitempty"`
 	EnqueueWithHeaders *EnqueueMany   `json:"enqueue_with_headers,omitempty"`
 	DoneMany           *DoneMany      `json:"done_many,omitempty"`
+	EnqueueAfter       *EnqueueMany   `json:"enqueue_after,omitempty"`
 }
 
 func (m *SessionRequest) Append(b []byte) []byte {
@@ -463,6 +492,7 @@ func (m *SessionRequest) Append(b []byte) []byte {
 	b = appendOptionalMessage(b, 70, m.Postpone)
 	b = appendOptionalMessage(b, 71, m.EnqueueWithHeaders)
 	b = appendOptionalMessage(b, 72, m.DoneMany)
+	b = appendOptionalMessage(b, 73, m.EnqueueAfter)
 	return b
 }
 

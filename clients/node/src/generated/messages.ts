@@ -251,17 +251,41 @@ export const HeaderTable = table<Header>([
   { number: 2, name: "value", type: "string", isList: false },
 ]);
 
+export interface Awaited {
+  name?: string;
+  count?: number;
+  workers_keep_results?: boolean;
+  present?: number;
+}
+export const AwaitedTable = table<Awaited>([
+  { number: 1, name: "name", type: "string", isList: false },
+  { number: 2, name: "count", type: "uint32", isList: false },
+  { number: 3, name: "workers_keep_results", type: "bool", isList: false },
+  { number: 4, name: "present", type: "uint32", isList: false },
+]);
+
+export interface After {
+  awaited?: Awaited[];
+  runs_after_failures?: boolean;
+}
+export const AfterTable = table<After>([
+  { number: 1, name: "awaited", type: AwaitedTable, isList: true },
+  { number: 2, name: "runs_after_failures", type: "bool", isList: false },
+]);
+
 export interface NewTask {
   task?: string;
   payload?: Base64;
   delay_ms?: number;
   headers?: Header[];
+  after?: After;
 }
 export const NewTaskTable = table<NewTask>([
   { number: 1, name: "task", type: "string", isList: false },
   { number: 2, name: "payload", type: "bytes", isList: false },
   { number: 3, name: "delay_ms", type: "uint64", isList: false },
   { number: 4, name: "headers", type: HeaderTable, isList: true },
+  { number: 5, name: "after", type: AfterTable, isList: false },
 ]);
 
 export interface KeyGuard {
@@ -350,6 +374,7 @@ export interface SessionRequest {
   postpone?: Postpone;
   enqueue_with_headers?: EnqueueMany;
   done_many?: DoneMany;
+  enqueue_after?: EnqueueMany;
 }
 export const SessionRequestTable = table<SessionRequest>([
   { number: 1, name: "session", type: "int64", isList: false },
@@ -376,6 +401,7 @@ export const SessionRequestTable = table<SessionRequest>([
   { number: 70, name: "postpone", type: PostponeTable, isList: false },
   { number: 71, name: "enqueue_with_headers", type: EnqueueManyTable, isList: false },
   { number: 72, name: "done_many", type: DoneManyTable, isList: false },
+  { number: 73, name: "enqueue_after", type: EnqueueManyTable, isList: false },
 ]);
 
 export interface Error {

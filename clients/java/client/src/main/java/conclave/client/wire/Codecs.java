@@ -103,11 +103,20 @@ public final class Codecs {
   private static final Codec HEADER = new Codec(
       new Field(1, "name", Label.PLAIN, FieldType.STRING),
       new Field(2, "value", Label.PLAIN, FieldType.STRING));
+  private static final Codec AWAITED = new Codec(
+      new Field(1, "name", Label.PLAIN, FieldType.STRING),
+      new Field(2, "count", Label.PLAIN, FieldType.UINT32),
+      new Field(3, "workers_keep_results", Label.PLAIN, FieldType.BOOL),
+      new Field(4, "present", Label.PLAIN, FieldType.UINT32));
+  private static final Codec AFTER = new Codec(
+      new Field(1, "awaited", Label.REPEATED, AWAITED),
+      new Field(2, "runs_after_failures", Label.PLAIN, FieldType.BOOL));
   private static final Codec NEW_TASK = new Codec(
       new Field(1, "task", Label.PLAIN, FieldType.STRING),
       new Field(2, "payload", Label.PLAIN, FieldType.BYTES),
       new Field(3, "delay_ms", Label.PLAIN, FieldType.UINT64),
-      new Field(4, "headers", Label.REPEATED, HEADER));
+      new Field(4, "headers", Label.REPEATED, HEADER),
+      new Field(5, "after", Label.PLAIN, AFTER));
   private static final Codec KEY_GUARD = new Codec(
       new Field(1, "key", Label.PLAIN, FieldType.BYTES),
       new Field(2, "create_revision", Label.OPTIONAL, FieldType.INT64),
@@ -155,7 +164,8 @@ public final class Codecs {
       new Field(69, "enqueue_many", Label.OPTIONAL, ENQUEUE_MANY),
       new Field(70, "postpone", Label.OPTIONAL, POSTPONE),
       new Field(71, "enqueue_with_headers", Label.OPTIONAL, ENQUEUE_MANY),
-      new Field(72, "done_many", Label.OPTIONAL, DONE_MANY));
+      new Field(72, "done_many", Label.OPTIONAL, DONE_MANY),
+      new Field(73, "enqueue_after", Label.OPTIONAL, ENQUEUE_MANY));
   private static final Codec WATCH_CREATE_REQUEST = new Codec(
       new Field(1, "key", Label.PLAIN, FieldType.BYTES),
       new Field(2, "range_end", Label.PLAIN, FieldType.BYTES),

@@ -25,7 +25,9 @@ public final class Limits {
   public static final int ENQUEUE_BYTES_MAX = 1048576; // the bytes of the values of one enqueue
   public static final int TASKS_PER_WORKER_MAX = 1000; // the tasks of a worker at a time
   public static final int TASK_ATTEMPTS_MAX = 1000; // the attempts of a task
-  public static final Duration TASK_DELAY_MAX = Duration.ofDays(30); // a task's delay, and the other times of a queue
+  public static final Duration TASK_DELAY_MAX = Duration.ofDays(400); // the delay of a task that is enqueued or postponed
+  public static final Duration QUEUE_TIME_MAX = Duration.ofDays(30); // the delay before a retry, and the times in a queue's settings
+  public static final int AWAITED_MAX = 16; // the names and prefixes that a task awaits
   public static final Duration LATE_MAX = Duration.ofDays(366); // the limit on how late a schedule's run may be
   public static final int TASK_ERROR_BYTES_MAX = 256; // the bytes of a task's error text
   public static final int TASK_HEADERS_BYTES_MAX = 2048; // the bytes of the names and values of a task's headers

@@ -1,0 +1,285 @@
+#include "coordination/queue/awaited_tasks.h"
+
+#include <algorithm>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/key_layout.h"
+#include "base/mark.h"
+#include "base/to_text.h"
+#include "coordination/work/pool_records.h"
+
+namespace conclave::coordination {
+namespace {
+
+// Reading an end record in the order of the keys costs a fraction of what a changed task does.
+constexpr size_t kRecordsPerKey = 8;
+constexpr size_t kCycleStepsMax = 16;
+// If a name has more parents than this, one of the others is taken to need its results.
+constexpr size_t kParentsConsultedMax = 8;
+
+}  // namespace
+
+std::string describe_awaited_failure(const TaskName& name, Ending ending) {
+  return fmt::format("the awaited task {} of {} {}", to_short_text(name.task), to_short_text(name.queue),
+                     ending == Ending::kDead ? "has died" : "was cancelled");
+}
+
+template <class Names, class Visit>
+bool AwaitedTasks::any_that_includes(Names& names, ByteView key, Visit visit) {
+  const auto visit_name = [&](ByteView name) {
+    const auto found = names.find(name);
+    return found != names.end() && visit(*found);
+  };
+  for (size_t colon = key.find(':', key.rfind('/')); colon < key.size() - 1; colon = key.find(':', colon + 1)) {
+    if (visit_name(key.substr(0, colon + 1))) return true;
+  }
+  return visit_name(key);
+}
+
+// ---- Following the state ----
+
+void AwaitedTasks::begin_rebuild(Garbage& garbage) {
+  garbage.take(names_by_parent_);
+  garbage.take(awaited_);
+  garbage.take(names_to_examine_);
+  garbage.take(names_to_announce_);
+  weighing_.reset();
+  next_record_to_load_.emplace();
+}
+
+void AwaitedTasks::reload(ByteView queue) {
+  const std::string prefix = item_key(queue, {});
+  for (auto at = awaited_.lower_bound(prefix); at != awaited_.end() && at->first.starts_with(prefix); ++at)
+    forget_count(*at);
+}
+
+void AwaitedTasks::on_after_record(const keyspace::View& view, ByteView record_key) {
+  std::vector<ByName::iterator> before;
+  if (const auto known = names_by_parent_.find(record_key); known != names_by_parent_.end()) {
+    before = std::move(known->second);
+    for (const ByName::iterator& name : before) name->second.parents.erase(known->first);
+    names_by_parent_.erase(known);
+  }
+  const keyspace::Record* const stored = view.system_record(record_key);
+  if (const auto record = stored == nullptr ? std::nullopt : decode_after_record(stored->value)) {
+    const bool is_dead =
+        parse_task_record_key(record_key, kAfterRecordPrefix).value_or(TaskName()).queue.ends_with(kDeadSide);
+    std::vector<ByName::iterator>& names = names_by_parent_[std::string(record_key)];
+    for (const v1::Awaited& awaited : record->after.awaited()) {
+      const auto [name, is_new] = awaited_.try_emplace(awaited.name());
+      name->second.parents.emplace(record_key);
+      names.push_back(name);
+      if (is_new) names_to_examine_.insert(name->first);
+      // A parent that is retried gets another chance.
+      if (!is_dead && std::exchange(name->second.is_too_large, false)) names_to_announce_[name->first].clear();
+    }
+  }
+  for (const ByName::iterator& name : before) {
+    if (!name->second.parents.empty()) continue;
+    names_to_examine_.erase(name->first);
+    names_to_announce_.erase(name->first);
+    awaited_.erase(name);
+  }
+}
+
+void AwaitedTasks::on_task_changed(ByteView key, bool may_have_finished) {
+  (void)any_that_includes(awaited_, key, [&](ByName::value_type& entry) {
+    if (may_have_finished || entry.second.stage != Awaited::Stage::kUnfinished) forget_count(entry);
+    return false;
+  });
+}
+
+void AwaitedTasks::forget_count(ByName::value_type& entry) {
+  const Awaited::Stage before = std::exchange(entry.second.stage, Awaited::Stage::kUnknown);
+  if (before == Awaited::Stage::kCounted) names_to_announce_[entry.first].clear();
+  if (before != Awaited::Stage::kUnknown) names_to_examine_.insert(entry.first);
+}
+
+// ---- Work in slices ----
+
+void AwaitedTasks::work(const keyspace::View& view, size_t keys_max, const OnParent& on_parent) {
+  if (next_record_to_load_) load(view, keys_max, on_parent);
+  for (size_t used = 0; used < keys_max && !names_to_examine_.empty();) used += examine(view, keys_max - used);
+  for (size_t used = 0; used < keys_max && !names_to_announce_.empty();) used += announce(keys_max - used, on_parent);
+  for (size_t used = 0; used < keys_max && weighing_;) used += weigh(view, keys_max - used);
+}
+
+void AwaitedTasks::load(const keyspace::View& view, size_t keys_max, const OnParent& on_parent) {
+  std::vector<std::string> keys;
+  view.scan_records(kAfterRecordPrefix, next_record_to_load_.value_or(""), keys_max,
+                    [&](ByteView key, const keyspace::Record& /*record*/) {
+                      keys.emplace_back(key);
+                      return true;
+                    });
+  next_record_to_load_ = keys.size() < keys_max ? std::nullopt : std::optional(keys.back() + '\0');
+  for (const std::string& key : keys) {
+    on_after_record(view, key);
+    if (const std::optional<TaskName> parent = parse_task_record_key(key, kAfterRecordPrefix)) on_parent(*parent);
+  }
+}
+
+size_t AwaitedTasks::examine(const keyspace::View& view, size_t keys_max) {
+  using enum Awaited::Stage;
+  auto next = names_to_examine_.upper_bound(last_examined_);
+  if (next == names_to_examine_.end()) next = names_to_examine_.begin();
+  last_examined_ = *next;
+  Awaited& awaited = awaited_.find(*next)->second;
+  const AwaitedName name(last_examined_);
+  if (awaited.stage == kUnknown) {
+    awaited.stage = name.is_finished(view) ? kCounting : kUnfinished;
+    awaited.next_to_count.clear();
+    awaited.ended = {};
+    awaited.failure.clear();
+  }
+  const uint64_t ended_before = awaited.ended.all;
+  if (awaited.stage == kCounting) {
+    const auto count = [&](ByteView task, const EndRecord& record) {
+      awaited.ended.add(name, task);
+      if (!is_done(record.ending) && awaited.failure.empty())
+        awaited.failure = describe_awaited_failure({.queue = name.queue(), .task = task}, record.ending);
+      return true;
+    };
+    if (auto rest = name.scan_ends(view, awaited.next_to_count, keys_max * kRecordsPerKey, count)) {
+      awaited.next_to_count = std::move(*rest);
+      return keys_max;
+    }
+    awaited.stage = kCounted;
+    names_to_announce_[last_examined_].clear();
+  }
+  names_to_examine_.erase(next);
+  return 1 + ((awaited.ended.all - ended_before) / kRecordsPerKey);
+}
+
+size_t AwaitedTasks::announce(size_t keys_max, const OnParent& on_parent) {
+  const auto first = names_to_announce_.begin();
+  const std::set<std::string, KeyLess>& parents = awaited_.find(first->first)->second.parents;
+  size_t count = 0;
+  auto parent = parents.lower_bound(first->second);
+  for (; parent != parents.end() && count < keys_max; ++parent, ++count) {
+    if (const std::optional<TaskName> name = parse_task_record_key(*parent, kAfterRecordPrefix)) on_parent(*name);
+  }
+  if (parent == parents.end()) {
+    names_to_announce_.erase(first);
+  } else {
+    first->second = *parent;
+  }
+  return std::max<size_t>(count, 1);
+}
+
+// ---- Verdicts ----
+
+AwaitedTasks::Verdict AwaitedTasks::verdict_on(const v1::After& after) const {
+  std::string error;
+  bool is_blocked = false;
+  for (const v1::Awaited& each : after.awaited()) {
+    const auto found = awaited_.find(each.name());
+    if (found != awaited_.end() && found->second.is_too_large) {
+      return {.error = fmt::format("RESULTS_FULL: the results of {} do not fit into their share of the quota",
+                                   to_short_text(each.name()))};
+    }
+    is_blocked = is_blocked || found == awaited_.end() || found->second.stage != Awaited::Stage::kCounted;
+    if (is_blocked || !error.empty() || after.runs_after_failures()) continue;
+    error = found->second.failure;
+    if (const uint64_t missing = found->second.ended.missing_of(each); error.empty() && missing > 0) {
+      error = fmt::format("{} of the awaited tasks {} left no record: deleted, or finished longer ago than keep_result",
+                          missing, to_short_text(each.name()));
+    }
+  }
+  if (is_blocked) return {};
+  return {.may_run = error.empty(), .error = std::move(error)};
+}
+
+bool AwaitedTasks::needs_results(const keyspace::View& view, const Awaited& awaited, bool only_waiting) {
+  size_t consulted = 0;
+  for (const std::string& record_key : awaited.parents) {
+    const TaskName parent = parse_task_record_key(record_key, kAfterRecordPrefix).value_or(TaskName());
+    if (!parent.queue.ends_with(kDeadSide)) {
+      if (!only_waiting || !find_owner(view, parent.queue, parent.task)) return true;
+    } else if (!only_waiting) {
+      const ByteView origin = parent.queue.substr(0, parent.queue.size() - kDeadSide.size());
+      if (find_end_record(view, {.queue = origin, .task = parent.task})) return true;
+    }
+    if (++consulted == kParentsConsultedMax) return consulted < awaited.parents.size();
+  }
+  return false;
+}
+
+bool AwaitedTasks::is_awaited(const keyspace::View& view, const TaskName& name) const {
+  if (next_record_to_load_) return view.may_have_records(kAfterRecordPrefix);
+  return !awaited_.empty() && any_that_includes(awaited_, item_key(name.queue, name.task), [&](const auto& entry) {
+    return needs_results(view, entry.second, false);
+  });
+}
+
+void AwaitedTasks::begin_weighing(int64_t share_bytes, std::function<bool(ByteView queue)> is_in_share) {
+  if (!weighing_) weighing_ = {.share_bytes = share_bytes, .is_in_share = std::move(is_in_share)};
+}
+
+size_t AwaitedTasks::weigh(const keyspace::View& view, size_t keys_max) {
+  if (!weighing_) return keys_max;
+  Weighing& scale = *weighing_;
+  const auto entry = awaited_.lower_bound(scale.name);
+  if (entry == awaited_.end()) {
+    // A queue is held back at four fifths of its share. With less than this, results that will expire are to blame.
+    const auto largest = awaited_.find(scale.largest);
+    if (largest != awaited_.end() && scale.total_bytes >= scale.share_bytes / 4 * 3) {
+      REACHED(queue_family_too_large);
+      largest->second.is_too_large = true;
+      names_to_announce_[largest->first].clear();
+    }
+    weighing_.reset();
+    return keys_max;
+  }
+  if (entry->first != scale.name) {
+    scale.name = entry->first;
+    scale.next_task.clear();
+    scale.bytes_of_name = 0;
+  }
+  const AwaitedName name(entry->first);
+  size_t records = 0;
+  if (scale.is_in_share(name.queue()) && needs_results(view, entry->second, true)) {
+    const auto add = [&](ByteView task, const EndRecord& /*record*/) {
+      const std::string key = record_key_of_task(kResultTimerPrefix, {.queue = name.queue(), .task = task});
+      scale.bytes_of_name += keyspace::OutputBytes::of_record(key, view.system_record(key)->value.size()).results;
+      ++records;
+      return true;
+    };
+    if (auto rest = name.scan_ends(view, scale.next_task, keys_max, add)) {
+      scale.next_task = std::move(*rest);
+      return keys_max;
+    }
+    scale.total_bytes += scale.bytes_of_name;
+    if (scale.bytes_of_name > scale.largest_bytes) {
+      scale.largest = scale.name;
+      scale.largest_bytes = scale.bytes_of_name;
+    }
+  }
+  scale.name += '\0';
+  return 1 + records;
+}
+
+// ---- Cycles ----
+
+std::vector<std::string> AwaitedTasks::find_cycle(const keyspace::View& view, const std::string& task_key) {
+  const auto after_of = [&view](const keyspace::KeyValue& task) {
+    const ByteView queue = parse_item_key(task.key).value_or(PoolItemName()).pool;
+    return queue.ends_with(kDeadSide) ? std::nullopt : find_after(view, queue, task);
+  };
+  std::vector<std::string> path;
+  for (std::optional<keyspace::KeyValue> task = view.get(task_key); task && path.size() < kCycleStepsMax;) {
+    path.emplace_back(task->key);
+    const v1::After after = after_of(*task).value_or(v1::After());
+    task.reset();
+    for (const v1::Awaited& awaited : after.awaited()) {
+      const AwaitedName name(awaited.name());
+      const auto met = std::ranges::find_if(path, [&](const std::string& key) { return name.includes(key); });
+      if (met != path.end()) return {met, path.end()};
+      if (const auto first = task ? std::nullopt : name.first_task(view); first && after_of(*first)) task = first;
+    }
+  }
+  return {};
+}
+
+}  // namespace conclave::coordination

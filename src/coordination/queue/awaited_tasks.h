@@ -1,0 +1,106 @@
+// Indexes what tasks await (work/after_record.h), and says whether each is blocked, may run or must die. A task that
+// awaits others is their *parent*. Every server keeps the index, and Queues drives it.
+//
+// The index follows the records, also those that have ceased to apply and are about to be erased. All parents of one
+// name or prefix share its count, which reads the end records in slices once no task of it is left.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "base/bytes.h"
+#include "base/key_strings.h"
+#include "coordination/common/garbage.h"
+#include "coordination/work/after_record.h"
+#include "keyspace/interface.h"
+
+namespace conclave::coordination {
+
+class StateCheck;
+
+class AwaitedTasks {
+ public:
+  // Clears the index, which work() then loads again.
+  void begin_rebuild(Garbage& garbage);
+  // Examines all that is awaited in the queue again, after changes that on_task_changed() was not told about.
+  void reload(ByteView queue);
+  [[nodiscard]] bool empty() const { return awaited_.empty(); }
+  void on_after_record(const keyspace::View& view, ByteView record_key);
+  // Call this when the task or its ownership key has changed, and when its end record was erased.
+  void on_task_changed(ByteView key, bool may_have_finished);
+  [[nodiscard]] bool has_work() const {
+    return next_record_to_load_ || !names_to_examine_.empty() || !names_to_announce_.empty() || weighing_;
+  }
+  // Calls `on_parent` for each task whose verdict may have changed.
+  using OnParent = std::function<void(const TaskName& parent)>;
+  void work(const keyspace::View& view, size_t keys_max, const OnParent& on_parent);
+
+  struct Verdict {
+    bool may_run = false;
+    std::string error;  // set if the task must die
+  };
+  [[nodiscard]] Verdict verdict_on(const v1::After& after) const;
+  // Returns whether the task's end record must be kept. A dead parent needs it while it has an end record itself, so
+  // that it can be retried.
+  [[nodiscard]] bool is_awaited(const keyspace::View& view, const TaskName& name) const;
+
+  // Results that cannot expire may be what holds their own family back. This adds them up, and has the parents of the
+  // largest die if they fill a share of this size. It does nothing while an earlier call is at work.
+  void begin_weighing(int64_t share_bytes, std::function<bool(ByteView queue)> is_in_share);
+
+  // Returns the tasks of a cycle that this one waits for, or none.
+  [[nodiscard]] static std::vector<std::string> find_cycle(const keyspace::View& view, const std::string& task_key);
+  void check_state(StateCheck& check) const;
+
+ private:
+  struct Awaited {
+    enum class Stage : uint8_t { kUnknown, kUnfinished, kCounting, kCounted };
+    Stage stage = Stage::kUnknown;
+    std::string next_to_count;
+    EndCount ended;
+    std::string failure;  // about the first task that has died or was cancelled
+    bool is_too_large = false;
+    std::set<std::string, KeyLess> parents;  // the keys of their records
+  };
+  using ByName = std::map<std::string, Awaited, KeyLess>;
+  struct Weighing {
+    int64_t share_bytes = 0;
+    std::function<bool(ByteView queue)> is_in_share;
+    std::string name;
+    std::string next_task;
+    int64_t bytes_of_name = 0;
+    int64_t total_bytes = 0;
+    std::string largest;
+    int64_t largest_bytes = 0;
+  };
+
+  // Calls `visit` for the task's own name and for each of its prefixes that is awaited, until that returns true.
+  template <class Names, class Visit>
+  static bool any_that_includes(Names& names, ByteView key, Visit visit);
+  [[nodiscard]] static bool needs_results(const keyspace::View& view, const Awaited& awaited, bool only_waiting);
+  void forget_count(ByName::value_type& entry);
+  void load(const keyspace::View& view, size_t keys_max, const OnParent& on_parent);
+  // These three return how many keys they have looked at.
+  size_t examine(const keyspace::View& view, size_t keys_max);
+  size_t announce(size_t keys_max, const OnParent& on_parent);
+  size_t weigh(const keyspace::View& view, size_t keys_max);
+
+  ByName awaited_;
+  std::map<std::string, std::vector<ByName::iterator>, KeyLess> names_by_parent_;
+  std::optional<std::string> next_record_to_load_;
+  std::set<std::string, KeyLess> names_to_examine_;
+  std::string last_examined_;                                      // they take turns
+  std::map<std::string, std::string, KeyLess> names_to_announce_;  // each with the parent at which to go on
+  std::optional<Weighing> weighing_;
+};
+
+// Returns a sentence about an awaited task that has died or was cancelled.
+[[nodiscard]] std::string describe_awaited_failure(const TaskName& name, Ending ending);
+
+}  // namespace conclave::coordination
