@@ -19,6 +19,7 @@ def wait_until(what, condition, limit=30.0, pause=0.02):
             value = condition()
             if value:
                 return value
+            last = None
         except (OSError, ValueError, subprocess.SubprocessError) as error:
             last = error
         time.sleep(pause)

@@ -80,7 +80,8 @@ class FullDisk(BesideASickVoter):
         # It can be started again all the same.
         self.assertEqual(leader.stop(), 0)
         leader.start()
-        wait_until("it is there", lambda: leader.listening() and leader.name not in self.findings().get("server_down", ""))
+        # A start takes a segment of the reserve. If the backlog fills that too, the server is heard but does not replicate.
+        wait_until("it is there", lambda: leader.listening() and "has not responded" not in self.findings().get("server_down", ""))
         # An election and a transfer: neither makes it leader again.
         for _ in range(3):
             self.conclave("leader", "transfer")
