@@ -13,6 +13,7 @@
 #include "coordination/queue/queue_settings.h"
 #include "coordination/testing/etcd_writes.h"
 #include "coordination/testing/fake_backend.h"
+#include "coordination/work/after_record.h"
 #include "coordination/work/balance_records.h"
 #include "coordination/work/declaration.h"
 #include "coordination/work/failure_streak.h"
@@ -60,6 +61,8 @@ void check_records(ByteView bytes) {
   if (Headers headers, again; decode_headers(bytes, headers))
     require(decode_headers(encode_headers(headers), again) && again.size() == headers.size());
   if (const auto result = decode_end_record(bytes)) require(result->value.size() < bytes.size());
+  if (const auto record = decode_after_record(bytes))
+    require(decode_after_record(encode_without_revision(record->after) + '\0').has_value());
   if (const auto item = parse_loss_timer_key(bytes)) require(loss_timer_key(item->pool, item->item) == bytes);
   require(validate_settings(decode_queue_settings(bytes)).empty());
   if (const auto created = decode_delay_record(bytes))

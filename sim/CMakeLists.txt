@@ -59,6 +59,7 @@ conclave_library(conclave_sim_formation
 # Whole clusters in fixed steps, under running clients: restores, recoveries, promotions, the moves of a namespace, and bad workers.
 conclave_library(conclave_sim_regions
   SOURCES move/caller.cc move/check.cc move/client.cc move/mover_process.cc move/suite.cc recovery/check.cc recovery/client.cc recovery/suite.cc
+    families/check.cc families/client.cc families/suite.cc families/workload.cc
     region/administrator.cc region/idle_worker_check.cc region/region.cc region/session_link.cc
     workers/fleet.cc workers/pool_scenarios.cc workers/queue_scenarios.cc workers/suite.cc workers/worker.cc
   DEPENDS conclave_api_checks conclave_mover conclave_node conclave_raft_testing conclave_session_core conclave_sim conclave_sim_queues)
@@ -112,6 +113,7 @@ if(CONCLAVE_SANITIZE)
   set(formation_range --seeds 11-40 --seconds 120)
   set(recovery_range --seeds 5-14 --seconds 120)
   set(move_range --seeds 5-10 --seconds 120)
+  set(families_range --seeds 5-10 --seconds 60)
   set(workers_range --seeds 1-13)
   set(all_range --seeds 2-9 --seconds 15)
 else()
@@ -131,6 +133,7 @@ else()
   set(formation_range --seeds 1-300 --seconds 120 --coverage)
   set(recovery_range --seeds 1-100 --seconds 120 --coverage)
   set(move_range --seeds 1-200 --seconds 120 --coverage)
+  set(families_range --seeds 1-200 --seconds 120 --coverage)
   set(workers_range --seeds 1-400 --coverage)
   set(all_range --seeds 1-300 --seconds 30 --coverage)
 endif()
@@ -238,6 +241,8 @@ simulation(recovery.twice recovery --seeds 1-2 --seconds 30 --twice)
 simulated_range(move move "--seeds;1-4;--seconds;60" "${move_range}")
 simulation(move.failure_before_an_abort move --seed 32 --seconds 120)
 simulation(move.twice move --seeds 1-2 --seconds 30 --twice)
+simulated_range(families families "--seeds;1-4;--seconds;60" "${families_range}")
+simulation(families.twice families --seeds 1-2 --seconds 20 --twice)
 # Workers that are broken, flapping, or slow to stop.
 simulated_range(workers workers "--seeds;1-20" "${workers_range}")
 simulation(workers.probe_of_a_successor workers --seed 150)

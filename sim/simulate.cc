@@ -10,6 +10,7 @@
 #include "sim/access/access_suite.h"
 #include "sim/all/suite.h"
 #include "sim/coordination/layers_suite.h"
+#include "sim/families/suite.h"
 #include "sim/formation/members_suite.h"
 #include "sim/formation/suite.h"
 #include "sim/formation/volumes_suite.h"
@@ -226,6 +227,7 @@ int main(int argc, char** argv) {
   conclave::sim::add_members_suite();
   conclave::sim::add_recovery_suite();
   conclave::sim::add_move_suite();
+  conclave::sim::add_families_suite();
   conclave::sim::add_workers_suite();
   conclave::sim::add_world_suites();
   conclave::sim::add_raft_suites();

@@ -92,7 +92,7 @@ class Families(FamilyScenario):
         self.assertIn(child, wait_until("it is reported", lambda: self.value(f"{self.name}.reports/import")))
         self.put(f"{self.name}.repaired")
         for job in "square", "total":
-            self.conclave("queue", "retry", f"{self.name}/{job}", "--all")
+            self.ask("queue/retry", queue=f"{self.name}/{job}")
         self.assertEqual(self.result("total", "import"), total_of([1, 2, 3]))
         self.stop(driver)
 
@@ -108,7 +108,7 @@ class Families(FamilyScenario):
         self.stop(driver)
 
     def test_a_family_is_enqueued_once_through_lost_answers(self):
-        proxy = self.enterContext(Proxy(self.cluster.endpoints))
+        proxy = self.enterContext(Proxy(self.cluster.servers))
         driver, numbers = self.driver(endpoints=proxy.endpoint), list(range(1, 1_001))
         driver.do("call_family", task="cut", numbers=numbers)
         wait_until("it has begun", self.queues)

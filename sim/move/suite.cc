@@ -12,6 +12,7 @@
 #include "conclave/v1/pool.pb.h"
 #include "conclave/v1/queue.pb.h"
 #include "etcd/rpc.pb.h"
+#include "sim/families/workload.h"
 #include "sim/move/caller.h"
 #include "sim/move/client.h"
 #include "sim/move/mover_process.h"
@@ -32,7 +33,7 @@ constexpr Duration kCommandTimeMax = std::chrono::seconds(30);
 
 class MoveRun final : private env::Clock {
  public:
-  MoveRun(const RunContext& context, RunResult& result)
+  MoveRun(const RunContext& context, RunResult& result, bool has_families)
       : random_(context.seed),
         is_verbose_(context.verbose),
         result_(result),
@@ -40,6 +41,7 @@ class MoveRun final : private env::Clock {
             {{kMovingNamespace, context.seed, result.counts}, {kMovingNamespace, ~context.seed, result.counts}}} {
     for (uint64_t count = 8 + random_.below(6); count > 0; --count)
       clients_.emplace_back(static_cast<MoveClient::Job>(count % 4), random_.fork(), check_, result.counts);
+    if (has_families) families_.emplace(kMovingNamespace, context.seed, result.counts);
   }
 
   void run(Duration time) {
@@ -51,6 +53,7 @@ class MoveRun final : private env::Clock {
     has_faults_ = false;
     movers_.clear();
     resolve();
+    if (families_ && result_.message.empty()) let_families_end(*families_);
     if (!check_.violation().empty()) {
       result_.verdict = Verdict::kSafety;
       result_.message = check_.violation();
@@ -120,6 +123,8 @@ class MoveRun final : private env::Clock {
     count_states();
     for (MoveClient& client : clients_) client.step(now_, reachable_);
     caller_.step(now_, reachable_);
+    if (is_open(1 - home_)) home_ = 1 - home_;
+    if (families_) check_.violate(families_->step(now_, reachable_.at(home_), has_faults_));
     for (MoverProcess& mover : movers_) mover.step(now_, reachable_, has_faults_);
     std::erase_if(movers_, [this](const MoverProcess& mover) {
       if (mover.end() != nullptr && is_verbose_)
@@ -342,6 +347,13 @@ class MoveRun final : private env::Clock {
     }
   }
 
+  void let_families_end(const FamilyWorkload& families) {
+    for (const Instant end = now_ + FamilyWorkload::kTimeToEndMax; now_ < end && check_.violation().empty(); step()) {
+      result_.message = families.why_unfinished(*reachable_.at(home_));
+      if (result_.message.empty()) return;
+    }
+  }
+
   Random random_;
   const bool is_verbose_;
   RunResult& result_;
@@ -351,6 +363,8 @@ class MoveRun final : private env::Clock {
   MoveCheck check_;
   std::vector<MoveClient> clients_;
   MoveCaller caller_{random_.fork(), check_, result_.counts};
+  std::optional<FamilyWorkload> families_;
+  size_t home_ = 0;  // where the namespace was last open
   std::vector<LateCall> late_calls_;
   std::list<MoverProcess> movers_;
   std::optional<Put> put_;
@@ -361,11 +375,17 @@ class MoveRun final : private env::Clock {
 
 RunResult run_move(RunContext& context) {
   RunResult result;
-  MoveRun(context, result).run(context.time);
+  MoveRun(context, result, false).run(context.time);
   return result;
 }
 
 }  // namespace
+
+RunResult run_move_with_families(RunContext& context) {
+  RunResult result;
+  MoveRun(context, result, true).run(context.time);
+  return result;
+}
 
 void add_move_suite() {
   add_suite({.name = "move",

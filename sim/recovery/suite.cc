@@ -13,6 +13,7 @@
 #include "node/leases/retire_sessions.h"
 #include "node/membership/placement.h"
 #include "node/membership/upkeep_record.h"
+#include "sim/families/workload.h"
 #include "sim/recovery/client.h"
 #include "sim/region/administrator.h"
 #include "sim/run/runner.h"
@@ -32,11 +33,12 @@ constexpr Duration kCalmTime = seconds(20) + kTrustMax;
 
 class RecoveryRun final : private env::Clock {
  public:
-  RecoveryRun(uint64_t seed, RunResult& result)
+  RecoveryRun(uint64_t seed, RunResult& result, bool has_families)
       : random_(seed), result_(result), administrator_("team", seed, result.counts) {
     for (uint64_t count = 8 + random_.below(8); count > 0; --count) {
       clients_.emplace_back(static_cast<RecoveryClient::Job>(count % 4), random_.fork(), check_, result.counts);
     }
+    if (has_families) families_.emplace("team", seed, result.counts);
   }
 
   void run(Duration time) {
@@ -54,6 +56,9 @@ class RecoveryRun final : private env::Clock {
     const uint64_t uses_before = check_.uses();
     const Revision restored = region_->newest_keyspace().revision();
     run_for(kCalmTime, false);
+    const Instant families_end_by = now_ + FamilyWorkload::kTimeToEndMax;
+    while (!why_families_go_on().empty() && now_ < families_end_by && check_.violation().empty())
+      run_for(seconds(1), false);
     if (administrator_.is_schedule_stuck(region_->newest_keyspace(), restored))
       check_.violate("the schedule does not fire after the restore");
     if (!check_.violation().empty()) {
@@ -84,6 +89,7 @@ class RecoveryRun final : private env::Clock {
         check_.violate(administrator_.step(now_, *region_, has_faults));
       }
       for (RecoveryClient& client : clients_) client.step(now_, region_ ? &*region_ : nullptr);
+      if (families_) check_.violate(families_->step(now_, region_ ? &*region_ : nullptr, has_faults));
     }
   }
 
@@ -158,13 +164,15 @@ class RecoveryRun final : private env::Clock {
     region_.emplace(clock(), save_state(*state), random_.next());
   }
 
-  [[nodiscard]] std::string why_not_recovered(uint64_t uses_before) const {
+  [[nodiscard]] std::string why_families_go_on() { return families_ ? families_->why_unfinished(*region_) : ""; }
+
+  [[nodiscard]] std::string why_not_recovered(uint64_t uses_before) {
     if (!check_.old_leases().empty()) {
       return fmt::format("session {:x} is from before the restore, and never ends",
                          check_.old_leases().begin()->value());
     }
     if (std::ranges::any_of(clients_, &RecoveryClient::has_old_session)) return "a client has not heard of its loss";
-    return check_.uses() == uses_before ? "the clients have not gone on" : "";
+    return check_.uses() == uses_before ? "the clients have not gone on" : why_families_go_on();
   }
 
   Random random_;
@@ -173,6 +181,7 @@ class RecoveryRun final : private env::Clock {
   Instant now_{seconds(1000)};
   RecoveryCheck check_;
   std::vector<RecoveryClient> clients_;
+  std::optional<FamilyWorkload> families_;
   std::optional<Region> region_;  // unset between a loss and the restore
   std::vector<std::string> backups_;
   uint64_t last_task_ = 0;
@@ -181,11 +190,17 @@ class RecoveryRun final : private env::Clock {
 
 RunResult run_recovery(RunContext& context) {
   RunResult result;
-  RecoveryRun(context.seed, result).run(context.time);
+  RecoveryRun(context.seed, result, false).run(context.time);
   return result;
 }
 
 }  // namespace
+
+RunResult run_recovery_with_families(RunContext& context) {
+  RunResult result;
+  RecoveryRun(context.seed, result, true).run(context.time);
+  return result;
+}
 
 void add_recovery_suite() {
   add_suite({.name = "recovery",

@@ -3,8 +3,11 @@
 // other.
 #pragma once
 
+#include "sim/run/runner.h"
+
 namespace conclave::sim {
 
 void add_recovery_suite();
+[[nodiscard]] RunResult run_recovery_with_families(RunContext& context);
 
 }  // namespace conclave::sim

@@ -8,8 +8,10 @@
 
 #include "base/key_layout.h"
 #include "coordination/queue/queue_settings.h"
+#include "coordination/work/after_record.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
+#include "sim/region/keys_with_prefix.h"
 
 namespace conclave::sim {
 namespace {
@@ -20,14 +22,11 @@ constexpr Duration kLongestRest = std::chrono::minutes(1);
 constexpr Duration kWaitBesideIdleWorkerMax = std::chrono::seconds(10);
 constexpr uint32_t kGrantsBeforeHoldingBack = 3;
 
-std::vector<keyspace::KeyValue> keys_with_prefix(const keyspace::View& view, const std::string& prefix) {
-  std::vector<keyspace::KeyValue> keys;
-  const std::string end = prefix + '\xff';
-  (void)view.scan(keyspace::KeyRange::of(prefix, end), SIZE_MAX, [&](const keyspace::KeyValue& key) {
-    keys.push_back(key);
-    return true;
+bool is_blocked(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task) {
+  const v1::After after = coordination::find_after(view, queue, task).value_or(v1::After());
+  return std::ranges::any_of(after.awaited(), [&](const v1::Awaited& awaited) {
+    return !coordination::AwaitedName(awaited.name()).is_finished(view);
   });
-  return keys;
 }
 
 // Returns an empty string if no task is sure to be startable.
@@ -46,7 +45,8 @@ std::string find_startable_task(const keyspace::View& view, const std::string& q
     const uint32_t attempts = coordination::task_record(view, queue, task).attempts + 1;
     if (!may_be_last_retry && attempts + 1 >= coordination::attempts_max_of(settings))
       busy_keys.insert(key_of(task.key));
-    if (view.get(concat({kOwnershipKeyPrefix, task.key})) || coordination::is_delayed(view, queue, task))
+    if (view.get(concat({kOwnershipKeyPrefix, task.key})) || coordination::is_delayed(view, queue, task) ||
+        is_blocked(view, queue, task))
       busy_keys.insert(key_of(task.key));
   }
   const auto found =

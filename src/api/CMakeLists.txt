@@ -38,5 +38,6 @@ conclave_test(teams_test
   SOURCES admission/admission_test.cc admission/turns_test.cc namespaces/greedy_test.cc namespaces/intruder_test.cc
     namespaces/limits_test.cc namespaces/move_calls_test.cc namespaces/move_steps_test.cc namespaces/namespace_calls_test.cc
     namespaces/neighbours_test.cc namespaces/ownership_test.cc namespaces/task_outputs_test.cc
+    namespaces/families_test.cc
   DEPENDS conclave_api
   LONG "Greedy.*:OneTeam.*")

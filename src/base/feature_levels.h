@@ -17,7 +17,7 @@ inline constexpr uint64_t kNameOwnersFeatureLevel = 13;
 inline constexpr uint64_t kEndRecordsFeatureLevel = 13;
 // From this level on, all servers know DoneMany, and that a session's command can carry a decision of the leader.
 inline constexpr uint64_t kMergedEntriesFeatureLevel = 13;
-// From this level on, a task can await others, and a queue can have `on_dead`.
+// From this level on, a task can await others or be delayed for 400 days, and a queue can have `on_dead`.
 inline constexpr uint64_t kAwaitingTasksFeatureLevel = 13;
 
 // The floor, which is the highest level of the previous release. Only replay and the decoders deal with lower levels.

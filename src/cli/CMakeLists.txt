@@ -27,7 +27,7 @@ conclave_library(conclave_commands
     coordinate/queue_status.cc dev/dev_cluster.cc help/completion.cc help/manual.cc import/import_changes.cc import/import_connection.cc
     import/import_leases.cc namespace/move_checks.cc operate/start.cc output/listing_format.cc
     coordinate/claim_command.cc coordinate/key_reader.cc coordinate/pool_serve.cc coordinate/queue_admin.cc coordinate/pass_progress.cc coordinate/queue_take.cc
-    coordinate/queue_result.cc
+    coordinate/queue_families.cc coordinate/queue_result.cc
     coordinate/queue_work.cc import/import.cc kv/kv_txn.cc namespace/namespace.cc operate/member.cc
     coordinate/group.cc coordinate/group_join.cc coordinate/pool.cc dev/dev.cc dev/dev_faults.cc import/import_comparison.cc
     import/import_writer.cc kv/kv_usage.cc namespace/move.cc operate/debug.cc

@@ -35,6 +35,7 @@ export const queueColumns = [
 	['Oldest', oldest, 'number', (queue) => toNumber(queue.oldest_ms)],
 	['Running', (queue) => quietZero(queue.running), 'number', (queue) => toNumber(queue.running)],
 	['Delayed', (queue) => quietZero(delayed(queue)), 'number', delayed],
+	['Blocked', (queue) => quietZero(queue.blocked), 'number', (queue) => toNumber(queue.blocked)],
 ];
 
 /** A queue and a task each take the whole page, because values and errors need the width. @type {Page} */
@@ -102,6 +103,7 @@ function summary(queue) {
 			Oldest: oldest(queue),
 			Running: quietZero(queue.running),
 			Retrying: failingMs ? warnUnlessZero(queue.retrying) : quietZero(queue.retrying),
+			Blocked: queue.blocked && count(queue.blocked),
 			Delayed: quietZero(delayed(queue)),
 			Dead: warnUnlessZero(queue.dead),
 			Workers: workers(queue),
@@ -137,6 +139,7 @@ function settingsOf({ settings = {}, is_open: isOpen }) {
 		Backoff: `${exactDuration(backoffMs)} to ${exactDuration(backoffMaxMs)}`,
 		'Unique for': toNumber(settings.unique_for_ms) ? exactDuration(settings.unique_for_ms) : muted('off'),
 		'Results kept': toNumber(settings.keep_result_ms) ? exactDuration(settings.keep_result_ms) : muted('off'),
+		'On dead': settings.on_dead ?? muted('off'),
 		'Plain puts': isOpen ? 'are tasks' : muted('refused'),
 		'Max running': limit(settings.running_max),
 		'Max per key': limit(settings.running_per_key_max),

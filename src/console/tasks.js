@@ -5,11 +5,12 @@ import { addressWith } from './address.js';
 import { ApiError, read, unlessRefused } from './api.js';
 import { preview } from './bytes.js';
 import { h } from './dom.js';
-import { capitalize, count, duration, size, toNumber } from './format.js';
+import { capitalize, count, duration, plural, size, sum, toNumber } from './format.js';
 import { formatValue } from './keys.js';
 import { filters, listing } from './listing.js';
 import { readList } from './lists.js';
 import { cancel, deleteDead, retryDead, retryTask } from './queue_actions.js';
+import { table } from './table.js';
 import { answered, empty, facts, filterField, link, mark, muted, panelWithActions, sessionLink, subheading, taskLink } from './widgets.js';
 
 const NOT_FOUND = 5;
@@ -22,15 +23,16 @@ export function addressOfTasks(state, error) {
 	return addressWith({ ...FIRST_PAGE, state, error });
 }
 
-/** The server counts retrying tasks as `later` too. @param {Queue} queue */
-export function delayed({ later, retrying }) {
-	return toNumber(later) - toNumber(retrying);
+/** The server counts retrying and blocked tasks as `later` too. @param {Queue} queue */
+export function delayed({ later, retrying, blocked }) {
+	return toNumber(later) - toNumber(retrying) - toNumber(blocked);
 }
 
 /** @param {Queue} queue @returns {Record<string, Amount>} */
 function countsByState(queue) {
-	const { waiting, running, retrying, later, dead } = queue;
-	return { all: toNumber(waiting) + toNumber(running) + toNumber(later), waiting, running, retrying, delayed: delayed(queue), dead };
+	const { waiting, running, retrying, blocked, later, dead } = queue;
+	const all = toNumber(waiting) + toNumber(running) + toNumber(later);
+	return { all, waiting, running, retrying, ...(blocked && { blocked }), delayed: delayed(queue), dead };
 }
 
 /** @param {Queue} queue @param {string} wanted @param {Query} query */
@@ -67,6 +69,7 @@ function taskState(task, queue) {
 	if (task.state === 'RUNNING') {
 		return mark('good', ['running on ', sessionLink(task.session, task.worker), ` for ${duration(task.for_ms)}`]);
 	}
+	if (task.blocked) return mark('note', `blocked by ${plural(sum(task.awaited ?? [], (each) => each.unfinished), 'task')}`);
 	const due = duration(task.due_in_ms);
 	if (task.state === 'LATER') return task.retrying ? mark('warning', `retrying in ${due}`) : mark('note', `due in ${due}`);
 	if (task.state === 'DEAD') return mark('warning', 'dead');
@@ -146,6 +149,11 @@ function taskDetail(task, queueLink) {
 			'Last error': task.error,
 			'Name taken': task.state === 'DONE' && task.due_in_ms && `for ${duration(task.due_in_ms)} more`,
 		}),
+		task.awaited && [subheading('Awaits'), table(task.awaited, 'name', [
+			['Name or prefix', 'name', 'name'],
+			['Unfinished', ({ unfinished }) => count(unfinished), 'number'],
+			['First of them', ({ first_unfinished: first }) => first && taskLink(first, undefined, { state: '' }), 'name'],
+		])],
 		isHidden ? h('p.footnote', 'Your roles do not allow reading its value, headers, error, stack trace or result.') : [
 			part('Stack trace', trace, task.stack_trace_dropped && NOT_KEPT),
 			task.state !== 'DONE' && part('Value', payload && formatValue(atob(payload)),

@@ -39,6 +39,9 @@ inline const std::vector<Case> kOperationCases = {
     {"Queues/EnqueueMany", "enqueue_many { queue: '$name' tasks { task: '$leaf' delay_ms: 5 } unique_for_ms: 50 }"},
     {"Queues/EnqueueWithHeaders",
      "enqueue_with_headers { queue: '$name' tasks { task: '$leaf' headers { name: 'n' } } }"},
+    {"Queues/EnqueueAfter",
+     "enqueue_after { queue: '$name' tasks { task: '$leaf' after { awaited { name: '$name/other:' "
+     "workers_keep_results: true } } } }"},
     {"Queues/Take", "take { queues: '$name' up_to_ms: 1 }"},
 };
 
@@ -99,6 +102,7 @@ inline const std::vector<Case> kNativeCases = {
     {"Queues/Update", "name: '$name' settings { attempts: 1 }"},
     {"Queues/Task", "queue: '$name' task: '$leaf'"},
     {"Queues/Outcome", "queue: '$name' task: '$leaf' workers_keep_results: true"},
+    {"Queues/Outcomes", "queue: '$name' task: '$leaf'"},
     {"Queues/Cancel", "queue: '$name' task: '$leaf'"},
     {"Queues/Purge", "queue: '$name'"},
     {"Queues/PurgeSome", "queue: '$name' keep_done: true"},

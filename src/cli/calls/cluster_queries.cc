@@ -295,6 +295,7 @@ Row queue_row(const v1::QueueDescription& queue) {
           duration_field("oldest_ms", queue.waiting() > 0 ? std::optional(queue.oldest_ms()) : std::nullopt),
           text_field("state", queue.settings().paused() ? "paused" : "active"),
           number_field("retrying", queue.retrying()),
+          number_field("blocked", queue.blocked()),
           only_in_json(number_field("failing_for_ms", queue.failing_for_ms())),
           only_in_json(number_field("workers_without_permission", queue.workers_without_permission()))};
 }
@@ -313,6 +314,7 @@ Row task_row(const v1::TaskDescription& task) {
   const bool is_running = task.state() == v1::RUNNING;
   Field state = text_field("state", is_running ? "running" : task.state() == v1::LATER ? "later" : "waiting");
   if (task.retrying()) state.text = "retrying";
+  if (task.blocked()) state.text = "blocked";
   if (task.stopping()) state.text = "stopping";
   return {text_field("task", task.task()),
           std::move(state),
@@ -323,6 +325,7 @@ Row task_row(const v1::TaskDescription& task) {
           value_field("error", task.error(), task.values_hidden()),
           only_in_json(id_field("session", task.session())),
           only_in_json(bool_field("retrying", task.retrying())),
+          only_in_json(bool_field("blocked", task.blocked())),
           only_in_json(
               duration_field("due_in_ms", task.state() == v1::LATER ? std::optional(task.due_in_ms()) : std::nullopt))};
 }

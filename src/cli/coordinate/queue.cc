@@ -32,25 +32,16 @@ struct PutArguments : QueueArguments {
   std::optional<std::chrono::milliseconds> unique_for;
   bool if_absent = false;
   std::vector<std::string> headers;
+  std::vector<std::string> after;
+  bool after_failures = false;
   bool waits = false;
   bool json = false;
 };
 
-Outcome<client::Headers> parse_headers(const std::vector<std::string>& typed) {
-  client::Headers headers;
-  for (const std::string& header : typed) {
-    const size_t equals = header.find('=');
-    if (equals == std::string::npos || equals == 0)
-      return failed(kUsage, fmt::format("--header: '{}' is not NAME=VALUE", header));
-    if (!headers.emplace(header.substr(0, equals), header.substr(equals + 1)).second)
-      return failed(kUsage, fmt::format("--header: '{}' is given twice", header.substr(0, equals)));
-  }
-  return headers;
-}
-
 Outcome<> run_put(const PutArguments& arguments, client::Client& client) {
   if (arguments.task.empty() && (arguments.if_absent || arguments.unique_for))
     return failed(kUsage, "--if-absent and --unique-for need --task, because a random name is always new");
+  if (arguments.after_failures && arguments.after.empty()) return failed(kUsage, "--after-failures needs --after");
   ASSIGN_OR_RETURN(client::Headers headers, parse_headers(arguments.headers));
   if (arguments.waits) RETURN_IF_ERROR(check_keeps_results(arguments.queue, client));
   std::string value = arguments.value.value_or("");
@@ -59,14 +50,16 @@ Outcome<> run_put(const PutArguments& arguments, client::Client& client) {
     value = std::move(read);
   }
   constexpr std::chrono::milliseconds kNone{0};
-  ASSIGN_OR_RETURN(const auto put, outcome_of(client.enqueue(arguments.queue,
-                                                             {{.name = arguments.task,
-                                                               .value = std::move(value),
-                                                               .delay = arguments.delay.value_or(kNone),
-                                                               .prefix = arguments.prefix,
-                                                               .headers = std::move(headers)}},
-                                                             {.if_absent = arguments.if_absent || arguments.unique_for,
-                                                              .unique_for = arguments.unique_for.value_or(kNone)})));
+  client::NewTask task{.name = arguments.task,
+                       .value = std::move(value),
+                       .delay = arguments.delay.value_or(kNone),
+                       .prefix = arguments.prefix,
+                       .headers = std::move(headers),
+                       .after_failures = arguments.after_failures};
+  for (const std::string& awaited : arguments.after) task.after.push_back({.name = awaited});
+  const client::EnqueueOptions options{.if_absent = arguments.if_absent || arguments.unique_for,
+                                       .unique_for = arguments.unique_for.value_or(kNone)};
+  ASSIGN_OR_RETURN(const auto put, outcome_of(client.enqueue(arguments.queue, {std::move(task)}, options)));
   const auto& [name, result] = put.front();
   // A task that was skipped as a duplicate has the result that the caller wants.
   if (arguments.waits) return print_result(arguments, name, true, arguments.json, client);
@@ -96,12 +89,16 @@ void add_put(const Command& queue) {
   put.add_string("--prefix", "TEXT", arguments->prefix, "begin the random name with this, such as the key acme:");
   put.forbid_together("--prefix", "--task");
   add_task_time_flag(put, "--delay", arguments->delay,
-                     "do not hand out the task before this delay has passed (default 0s)");
+                     "do not hand out the task before this delay has passed (default 0s)", kTaskDelayMax);
   put.add_switch("--if-absent", arguments->if_absent,
                  "if the queue has a task of this name, leave it alone and exit with 1");
   add_task_time_flag(put, "--unique-for", arguments->unique_for,
                      "like --if-absent, and keep the name taken for this long after the task is done");
   put.add_repeated("--header", "NAME=VALUE", arguments->headers, "a header for the worker, such as traceparent");
+  put.add_repeated(
+      "--after", "QUEUE/TASK", arguments->after,
+      "start only when this task has finished, or all tasks of a prefix that ends with a colon; die if one has failed");
+  put.add_switch("--after-failures", arguments->after_failures, "start also if such a task has died or was cancelled");
   put.add_switch("--wait", arguments->waits,
                  "print the task's result instead of its name; wait until it is done or dead, or until a --timeout "
                  "has passed");
@@ -126,10 +123,11 @@ Outcome<std::map<int, ExitRule>> parse_exit_rules(const std::vector<std::string>
   const auto add_timed = [&](const char* flag, std::string_view rule, bool postpones) -> Outcome<> {
     const size_t equals = rule.find('=');
     const auto delay = parse_duration(equals == std::string_view::npos ? "" : rule.substr(equals + 1));
-    if (!delay || *delay > kTaskTimeMax) {
-      return failed(kUsage, fmt::format("{}: '{}' is not an exit code and a duration of up to 30 days, "
+    const std::chrono::days most = postpones ? kTaskDelayMax : kTaskTimeMax;
+    if (!delay || *delay > most) {
+      return failed(kUsage, fmt::format("{}: '{}' is not an exit code and a duration of up to {} days, "
                                         "such as 75=10m{}",
-                                        flag, rule,
+                                        flag, rule, most.count(),
                                         delay || equals == std::string_view::npos ? "" : ": " + delay.error().message));
     }
     const std::chrono::milliseconds time = milliseconds_of(*delay);
@@ -203,13 +201,25 @@ Command add_queue_verb(const Command& queue, const char* name, const char* text,
 }
 
 void add_task_time_flag(const Command& verb, const std::string& name, std::optional<std::chrono::milliseconds>& target,
-                        const std::string& text) {
-  verb.add_parsed(name, "DURATION", text, [name, &target](const std::string& value) {
+                        const std::string& text, std::chrono::days most) {
+  verb.add_parsed(name, "DURATION", text, [name, &target, most](const std::string& value) {
     const auto parsed = parse_duration(value);
     if (!parsed) throw UsageError(name, parsed.error().message);
-    if (*parsed > kTaskTimeMax) throw UsageError(name, "must be at most 30 days");
+    if (*parsed > most) throw UsageError(name, fmt::format("must be at most {} days", most.count()));
     target = milliseconds_of(*parsed);
   });
+}
+
+Outcome<client::Headers> parse_headers(const std::vector<std::string>& typed) {
+  client::Headers headers;
+  for (const std::string& header : typed) {
+    const size_t equals = header.find('=');
+    if (equals == std::string::npos || equals == 0)
+      return failed(kUsage, fmt::format("--header: '{}' is not NAME=VALUE", header));
+    if (!headers.emplace(header.substr(0, equals), header.substr(equals + 1)).second)
+      return failed(kUsage, fmt::format("--header: '{}' is given twice", header.substr(0, equals)));
+  }
+  return headers;
 }
 
 Json headers_json(const client::Headers& headers) {
@@ -234,6 +244,7 @@ void add_queue(const Command& top, std::vector<std::string> after_dashes) {
   queue.require_subcommand();
   add_put(queue);
   add_queue_result_verb(queue);
+  add_queue_family_verbs(queue);
   add_work(queue, std::move(after_dashes));
   add_queue_take_verbs(queue);
   add_queue_status_verbs(queue);

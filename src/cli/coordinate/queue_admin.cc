@@ -107,6 +107,12 @@ void add_settings_flags(const Command& verb, Arguments& arguments) {
        {"--running-max", "--starts-per-second", "--running-per-key-max", "--unique-for", "--keep-result"}) {
     verb.allow_none(flag);
   }
+  verb.add_parsed("--on-dead", "QUEUE", "also copy each task that dies into this queue; none turns this off",
+                  [&settings](const std::string& typed) {
+                    // An empty name is usually a variable that was not set.
+                    if (typed.empty()) throw UsageError("--on-dead", "give a queue, or none");
+                    settings.on_dead = typed == "none" ? "" : strip_trailing_slashes(typed);
+                  });
   verb.add_switch("--open", arguments.is_open,
                   "run every key directly below QUEUE/ as a task, whoever has put it, and then delete it");
   verb.add_switch("--closed", arguments.is_closed, "refuse plain puts there (the default for a new queue)");
@@ -130,7 +136,7 @@ Outcome<> run_create(const Arguments& arguments, client::Client& client) {
 Outcome<> run_set(const Arguments& arguments, client::Client& client) {
   const client::QueueSettings given = given_settings(arguments);
   if (!given.attempts && !given.backoff && !given.backoff_max && !given.running_max && !given.starts_per_second &&
-      !given.running_per_key_max && !given.unique_for && !given.keep_result && !given.open) {
+      !given.running_per_key_max && !given.unique_for && !given.keep_result && !given.open && !given.on_dead) {
     return failed(kUsage, "give a setting to change", "`conclave queue set --help` lists them");
   }
   const auto settings = client.update_queue(arguments.queue, given);
@@ -269,6 +275,7 @@ std::string describe_settings(const client::QueueSettings& settings) {
   add_number("--running-per-key-max", settings.running_per_key_max);
   if (settings.unique_for != std::chrono::milliseconds(0)) add_time("--unique-for", settings.unique_for);
   add_time("--keep-result", settings.keep_result);
+  if (settings.on_dead) flags.push_back("--on-dead " + escape_controls(quote_final_argument(*settings.on_dead)));
   if (settings.open) flags.emplace_back(*settings.open ? "--open" : "--closed");
   return fmt::format("{}", fmt::join(flags, " "));
 }

@@ -45,6 +45,14 @@ Outcome<> check_keeps_results(const std::string& queue, client::Client& client) 
                             escape_controls(quote_final_argument(queue))));
 }
 
+void print_task_output(std::string_view result) {
+  if (::isatty(STDOUT_FILENO) != 0) {
+    print_lines("", result);
+  } else {
+    (void)std::fwrite(result.data(), 1, result.size(), stdout);
+  }
+}
+
 Outcome<> print_result(const QueueArguments& arguments, const std::string& task, bool waits, bool json,
                        client::Client& client) {
   std::chrono::milliseconds wait{0};
@@ -54,10 +62,8 @@ Outcome<> print_result(const QueueArguments& arguments, const std::string& task,
   if (!result) return std::unexpected(result_failure(result.error(), arguments.queue, task));
   if (json) {
     print_json(Json::object({json_bytes("task", task), json_bytes("value", *result)}));
-  } else if (::isatty(STDOUT_FILENO) != 0) {
-    print_lines("", *result);
   } else {
-    (void)std::fwrite(result->data(), 1, result->size(), stdout);
+    print_task_output(*result);
   }
   return {};
 }

@@ -27,6 +27,12 @@ struct Arguments : QueueArguments {
 
 constexpr uint32_t kDeadTasksShownMax = 20;
 
+Json awaited_json(const client::AwaitedState& awaited) {
+  return Json::object({json_bytes("name", awaited.name),
+                       {"unfinished", json_number(awaited.unfinished)},
+                       json_bytes("first_unfinished", awaited.first_unfinished)});
+}
+
 Json task_json(const client::TaskDescription& task) {
   return Json::object({json_bytes("task", task.name),
                        {"state", task.state},
@@ -39,6 +45,7 @@ Json task_json(const client::TaskDescription& task) {
                        {"due_in_ms", json_number(task.due_in.count())},
                        {"retrying", task.retrying},
                        {"stopping", task.stopping},
+                       {"blocked", task.blocked},
                        {"runs_among_max", json_number(task.runs_among_max)}});
 }
 
@@ -52,6 +59,7 @@ Json settings_json(const client::QueueSettings& settings) {
   if (settings.running_per_key_max) fields.set({"running_per_key_max", json_number(*settings.running_per_key_max)});
   if (settings.unique_for) fields.set({"unique_for_ms", json_number(settings.unique_for->count())});
   if (settings.keep_result) fields.set({"keep_result_ms", json_number(settings.keep_result->count())});
+  if (settings.on_dead) fields.set(json_bytes("on_dead", *settings.on_dead));
   if (settings.open) fields.set({"open", *settings.open});
   return fields;
 }
@@ -66,6 +74,7 @@ Json queue_json(const client::QueueDescription& queue) {
                               {"running", json_number(queue.running)},
                               {"later", json_number(queue.later)},
                               {"retrying", json_number(queue.retrying)},
+                              {"blocked", json_number(queue.blocked)},
                               {"failing_for_ms", json_number(queue.failing_for.count())},
                               {"dead", json_number(queue.dead)},
                               {"workers", json_number(queue.workers)},
@@ -119,9 +128,10 @@ Outcome<> run_status(const Arguments& arguments, client::Client& client) {
                              {"errors", json_array(queue.errors, error_json)}}));
     return exit_with(is_healthy ? kOk : kNegativeResult);
   }
-  fmt::print("{} waiting, {} running, {}{} due later, {} dead; {}\n", queue.waiting, queue.running,
-             queue.retrying > 0 ? fmt::format("{} retrying, ", queue.retrying) : "", queue.later - queue.retrying,
-             queue.dead, format_count(queue.workers, "worker"));
+  fmt::print("{} waiting, {} running, {}{}{} due later, {} dead; {}\n", queue.waiting, queue.running,
+             queue.retrying > 0 ? fmt::format("{} retrying, ", queue.retrying) : "",
+             queue.blocked > 0 ? fmt::format("{} blocked, ", queue.blocked) : "",
+             queue.later - queue.retrying - queue.blocked, queue.dead, format_count(queue.workers, "worker"));
   if (queue.failing_for.count() > 0)
     fmt::print("{}\n", escape_controls(diagnosis::describe_failing_queue(queue.name, queue.failing_for.count())));
   if (queue.workers_without_permission > 0) {
@@ -157,6 +167,7 @@ std::string state_text(const client::TaskDescription& task) {
     return fmt::format("running on {} for {}, with token {}", task.worker, format_short_duration(task.runs_for.count()),
                        task.token);
   }
+  if (task.blocked) return "blocked";
   if (task.state == "LATER") return fmt::format("{} in {}", task.retrying ? "retrying" : "due", due_in);
   if (task.state == "DONE" && task.due_in.count() == 0) return "done";
   if (task.state == "DONE") return fmt::format("done; its name stays taken for {}", due_in);
@@ -166,6 +177,7 @@ std::string state_text(const client::TaskDescription& task) {
 void add_attachments(const client::TaskDescription& task, Json& fields) {
   if (task.result_state != "NO_RESULT") fields.set({"result_state", task.result_state});
   if (task.result_state == "RESULT_KEPT" && !task.values_hidden) fields.set(json_bytes("result", task.result));
+  if (!task.awaited.empty()) fields.set({"awaited", json_array(task.awaited, awaited_json)});
   if (!task.headers.empty()) fields.set({"headers", headers_json(task.headers)});
   if (!task.stack_trace.empty()) fields.set({"stack_trace", task.stack_trace});
   if (task.stack_trace_dropped) fields.set({"stack_trace_dropped", true});
@@ -199,6 +211,11 @@ Outcome<> run_show(const Arguments& arguments, client::Client& client) {
     fmt::print("{:<10}{}\n", name, escape_controls(text));
   };
   line("state", state_text(task));
+  for (const client::AwaitedState& awaited : task.awaited) {
+    const std::string first = awaited.first_unfinished.empty() ? "" : ", such as " + awaited.first_unfinished;
+    const bool is_one = awaited.first_unfinished == awaited.name;
+    line("awaits", fmt::format("{} ({} unfinished{})", awaited.name, awaited.unfinished, is_one ? "" : first));
+  }
   if (task.attempts > 0) line("failures", fmt::format("{}", task.attempts));
   if (!task.error.empty()) line("error", task.error);
   if (task.runs_among_max > 0)

@@ -265,7 +265,7 @@ void add_queue_take_verbs(const Command& queue) {
   failure.forbid_together("--no-retry", "--retry-after");
   const Command postpone = add("postpone", "run a taken task again later, without counting an attempt", &run_postpone);
   postpone.add_required("TICKET", arguments->ticket, receipt);
-  add_task_time_flag(postpone, "--by", arguments->retry_after, "how long the task waits");
+  add_task_time_flag(postpone, "--by", arguments->retry_after, "how long the task waits", kTaskDelayMax);
   postpone.require("--by");
 }
 

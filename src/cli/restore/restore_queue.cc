@@ -355,7 +355,15 @@ Outcome<> QueueRestore::import_facts() {
     v1::ImportFacts request;
     request.mutable_fence()->set_key(live.key());
     request.mutable_fence()->set_mod_revision(live.mod_revision());
-    for (const v1::Fact& fact : found->second->facts) *request.add_facts() = fact;
+    size_t bytes = 0;
+    for (const v1::Fact& fact : found->second->facts) {
+      if (std::cmp_equal(request.facts_size(), kFactsPerImport) || bytes > RestoreCalls::kBytesPerTxn) {
+        requests.push_back(request.SerializeAsString());
+        request.clear_facts();
+        bytes = 0;
+      }
+      bytes += (*request.add_facts() = fact).ByteSizeLong();
+    }
     requests.push_back(request.SerializeAsString());
   }));
   ASSIGN_OR_RETURN(const std::vector<Answer> answers, calls_.try_all(rpc::moves::kImport.path, requests));

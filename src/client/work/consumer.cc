@@ -131,7 +131,7 @@ class Consumer::State final : public WorkingSession {
     request.mutable_failed()->set_stack_trace(sendable_text_of(failure.stack_trace, limits::kStackTraceBytesMax));
     if (failure.retry_after) {
       request.mutable_failed()->set_retry_after_ms(
-          static_cast<uint64_t>(std::min(clamp_timeout(*failure.retry_after), limits::kTaskDelayMax).count()));
+          static_cast<uint64_t>(std::min(clamp_timeout(*failure.retry_after), limits::kQueueTimeMax).count()));
     }
     request.mutable_failed()->set_do_not_retry(failure.do_not_retry);
     request.mutable_failed()->set_was_refused(failure.was_refused);

@@ -62,7 +62,8 @@ void add_headers(const Headers& own, const Headers& supplied, v1::NewTask& task)
 v1::SessionRequest enqueue_request(const std::string& queue, const std::vector<NewTask>& tasks,
                                    const EnqueueOptions& options, const Headers& supplied_headers) {
   v1::SessionRequest request;
-  v1::EnqueueMany& many = *request.mutable_enqueue_many();
+  const bool awaits = std::ranges::any_of(tasks, [](const NewTask& task) { return !task.after.empty(); });
+  v1::EnqueueMany& many = awaits ? *request.mutable_enqueue_after() : *request.mutable_enqueue_many();
   many.set_queue(queue);
   many.set_if_absent(options.if_absent);
   many.set_unique_for_ms(wire_time(options.unique_for));
@@ -72,6 +73,12 @@ v1::SessionRequest enqueue_request(const std::string& queue, const std::vector<N
     added.set_payload(task.value);
     added.set_delay_ms(wire_time(task.delay));
     add_headers(task.headers, supplied_headers, added);
+    for (const Awaited& each : task.after) {
+      v1::Awaited& awaited = *added.mutable_after()->add_awaited();
+      awaited.set_name(each.name);
+      awaited.set_count(each.count);
+      added.mutable_after()->set_runs_after_failures(task.after_failures);
+    }
   }
   const auto add_guard = [&](const std::string& key) -> v1::KeyGuard& {
     v1::KeyGuard& guard = *many.add_guards();
@@ -92,7 +99,8 @@ std::expected<void, Error> check_sendable(const std::string& queue, const std::v
   bool is_text = is_utf8(queue);
   for (const NewTask& task : tasks) {
     bytes += task.value.size();
-    is_text = is_text && is_utf8(task.name);
+    is_text = is_text && is_utf8(task.name) &&
+              std::ranges::all_of(task.after, [](const Awaited& awaited) { return is_utf8(awaited.name); });
     if (are_valid(task.headers)) continue;
     return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest,
                                  "a task's headers must have names, be valid UTF-8, and have at most 2 KiB together"});

@@ -3,6 +3,7 @@
 
 #include <fmt/format.h>
 
+#include "base/bytes.h"
 #include "client/core/headers.h"
 #include "client/session/unary.h"
 #include "client/work/worker_troubles.h"
@@ -21,6 +22,8 @@ std::expected<void, Error> fill(v1::QueueSettings& out, const QueueSettings& set
     return std::unexpected(
         Error{ErrorKind::kRejected, reason::kInvalidRequest, fmt::format("{} must not be negative", name)});
   }
+  if (!is_utf8(settings.on_dead.value_or("")))
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest, "names must be valid UTF-8"});
   if (settings.attempts) out.set_attempts(*settings.attempts);
   if (settings.backoff) out.set_backoff_ms(static_cast<uint64_t>(settings.backoff->count()));
   if (settings.backoff_max) out.set_backoff_max_ms(static_cast<uint64_t>(settings.backoff_max->count()));
@@ -28,6 +31,7 @@ std::expected<void, Error> fill(v1::QueueSettings& out, const QueueSettings& set
   if (settings.starts_per_second) out.set_starts_per_second(*settings.starts_per_second);
   if (settings.running_per_key_max) out.set_running_per_key_max(*settings.running_per_key_max);
   if (settings.unique_for) out.set_unique_for_ms(static_cast<uint64_t>(settings.unique_for->count()));
+  if (settings.on_dead) out.set_on_dead(*settings.on_dead);
   if (settings.open) out.set_open(*settings.open);
   if (settings.paused) out.set_paused(*settings.paused);
   if (settings.keep_result) out.set_keep_result_ms(static_cast<uint64_t>(settings.keep_result->count()));
@@ -43,6 +47,7 @@ QueueSettings settings_of(const v1::QueueSettings& settings) {
   if (settings.has_starts_per_second()) out.starts_per_second = settings.starts_per_second();
   if (settings.has_running_per_key_max()) out.running_per_key_max = settings.running_per_key_max();
   if (settings.has_unique_for_ms()) out.unique_for = std::chrono::milliseconds(settings.unique_for_ms());
+  if (settings.has_on_dead()) out.on_dead = settings.on_dead();
   if (settings.has_open()) out.open = settings.open();
   if (settings.has_paused()) out.paused = settings.paused();
   if (settings.has_keep_result_ms()) out.keep_result = std::chrono::milliseconds(settings.keep_result_ms());
@@ -50,6 +55,10 @@ QueueSettings settings_of(const v1::QueueSettings& settings) {
 }
 
 TaskDescription description_of(const v1::TaskDescription& task) {
+  std::vector<AwaitedState> awaited;
+  for (const v1::AwaitedState& each : task.awaited())
+    awaited.push_back(
+        {.name = each.name(), .unfinished = each.unfinished(), .first_unfinished = each.first_unfinished()});
   return {.name = task.task(),
           .state = v1::TaskState_Name(task.state()),
           .worker = task.worker(),
@@ -69,7 +78,9 @@ TaskDescription description_of(const v1::TaskDescription& task) {
           .result_state = v1::ResultState_Name(task.result_state()),
           .result = task.result(),
           .retrying = task.retrying(),
-          .stopping = task.stopping()};
+          .stopping = task.stopping(),
+          .blocked = task.blocked(),
+          .awaited = std::move(awaited)};
 }
 
 QueueDescription description_of(const v1::QueueDescription& queue) {
@@ -91,6 +102,7 @@ QueueDescription description_of(const v1::QueueDescription& queue) {
   for (const v1::ErrorCount& count : queue.errors())
     out.errors.push_back({.error = count.error(), .tasks = count.tasks(), .dead = count.dead()});
   out.is_open = queue.is_open();
+  out.blocked = queue.blocked();
   if (queue.has_longest()) out.longest = description_of(queue.longest());
   return out;
 }

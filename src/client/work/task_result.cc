@@ -1,6 +1,8 @@
-// Implements waiting for the result of a task. The server holds each request, and any server can take the next.
+// Implements reading the results of tasks. In a wait, the server holds each request, and any server can take the next.
 #include <algorithm>
 #include <chrono>
+#include <functional>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <thread>
@@ -36,7 +38,35 @@ std::expected<std::string, Error> result_in(const v1::TaskDescription& task) {
   return rejected(reason::kNoTask, "is done, but only its name is remembered");
 }
 
+std::expected<std::string, Error> result_in(const v1::AwaitedOutcome& outcome) {
+  if (outcome.ending() != v1::AwaitedOutcome::DONE) {
+    const auto why = outcome.ending() == v1::AwaitedOutcome::DEAD ? reason::kTaskDead : reason::kNoTask;
+    return std::unexpected(Error{ErrorKind::kRejected, why, outcome.error()});
+  }
+  v1::TaskDescription task;
+  task.set_task(outcome.task());
+  task.set_result_state(outcome.result_state());
+  task.set_result(outcome.result());
+  return result_in(task);
+}
+
 }  // namespace
+
+std::expected<void, Error> Client::awaited_results(const std::string& queue, const std::string& task,
+                                                   const std::function<void(const AwaitedResult&)>& visit) {
+  v1::ListOutcomes request;
+  request.set_queue(queue);
+  request.set_task(task);
+  const auto history = std::make_shared<ClusterPin>();
+  while (true) {
+    const auto page = read_within(history, *io_, rpc::queues::kOutcomes, request);
+    if (!page) return std::unexpected(page.error());
+    for (const v1::AwaitedOutcome& outcome : page->outcomes())
+      visit({.queue = outcome.queue(), .name = outcome.task(), .result = result_in(outcome)});
+    if (page->cursor().empty()) return {};
+    request.set_cursor(page->cursor());
+  }
+}
 
 std::expected<std::string, Error> Client::task_result(const std::string& queue, const std::string& task,
                                                       std::chrono::milliseconds wait) {

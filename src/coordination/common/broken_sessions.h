@@ -5,6 +5,7 @@
 #include <string>
 
 #include "base/key_layout.h"
+#include "base/key_strings.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
 #include "keyspace/interface.h"
@@ -13,7 +14,7 @@ namespace conclave::coordination {
 
 // No claim has a reserved name, so this is never the mark of one.
 [[nodiscard]] inline std::string broken_session_record_key(LeaseId lease) {
-  return expire_record_key(claim_key(std::string(kReservedKeyPrefix) + "sessions", lease));
+  return expire_record_key(claim_key(concat({kReservedKeyPrefix, "sessions"}), lease));
 }
 
 [[nodiscard]] inline bool is_being_broken(const keyspace::View& view, LeaseId lease) {

@@ -284,6 +284,18 @@ std::vector<v1::Fact> facts_of_task(const keyspace::View& view, const TaskName& 
   return facts;
 }
 
+std::vector<v1::Fact> facts_of_awaited(const keyspace::View& view, ByteView awaited) {
+  std::vector<v1::Fact> facts;
+  const AwaitedName name(awaited);
+  (void)name.scan_ends(view, {}, SIZE_MAX - 1, [&](ByteView task, const EndRecord& record) {
+    const std::string key = record_key_of_task(kResultTimerPrefix, {.queue = name.queue(), .task = task});
+    facts.push_back(fact_of_task(view, kResultTimerPrefix, key, {}, std::max(record.keep_ms, kAwaitedResultLeftMsMin)));
+    facts.back().set_name(std::string(name.queue()));
+    return true;
+  });
+  return facts;
+}
+
 bool read_facts(InspectionHost& host, OwnedScan& scan, Facts& page) {
   const keyspace::KeyspaceView view(host.keyspace());
   bool are_timers_loaded = true;

@@ -24,6 +24,8 @@ inline constexpr size_t kFactsPerPageMax = OwnedScan::kEntriesPerStep;
 [[nodiscard]] std::optional<v1::Fact> lasting_fact_of(const keyspace::View& view, const OwnedScan::Entry& entry);
 // Returns what a task that exists has beside its value and its delay.
 [[nodiscard]] std::vector<v1::Fact> facts_of_task(const keyspace::View& view, const TaskName& name);
+// Returns how the finished tasks of an awaited name or prefix have ended.
+[[nodiscard]] std::vector<v1::Fact> facts_of_awaited(const keyspace::View& view, ByteView awaited);
 // Adds the next page of the scan. Returns false while a server that has just started still reads its timers.
 [[nodiscard]] bool read_facts(InspectionHost& host, OwnedScan& scan, Facts& page);
 // Adds the operations that store the fact. Returns what is wrong with it, or an empty string.

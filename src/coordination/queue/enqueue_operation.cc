@@ -239,6 +239,12 @@ Plan EnqueueOperation::plan(const OperationContext& context) {
         DetailedRefusal{reason::kNotYet, "a task can await others from feature level 13 on: upgrade every server"});
   }
   for (const TaskToEnqueue& task : tasks) {
+    if (task.delay_ms > kQueueTimeMsMax && feature_level_of(view) < kAwaitingTasksFeatureLevel) {
+      // A server of an earlier release would shorten it in a move or a restore.
+      return refuse_if_current(
+          context, DetailedRefusal{reason::kNotYet,
+                                   "a delay of more than 30 days needs feature level 13: upgrade every server"});
+    }
     if (auto refusal = task.after == nullptr ? std::nullopt : refusal_to_await(view, queues_, queue, *task.after))
       return refuse_if_current(context, std::move(*refusal));
   }

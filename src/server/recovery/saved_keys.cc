@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <chrono>
 #include <functional>
+#include <iterator>
 #include <optional>
 #include <utility>
 
@@ -74,6 +75,16 @@ SavedKey saved_key_of(const keyspace::View& view, const keyspace::KeyValue& key)
   return saved;
 }
 
+// Many parents may await the same tasks, whose results then come back with the first of them.
+void add_awaited_results(const keyspace::View& view, SavedKey& key, std::set<std::string>& names_seen) {
+  const auto found = std::ranges::find_if(key.facts, &v1::Fact::has_after);
+  const v1::After after = found == key.facts.end() ? v1::After() : found->after();
+  for (const v1::Awaited& awaited : after.awaited()) {
+    if (names_seen.insert(awaited.name()).second)
+      std::ranges::move(coordination::facts_of_awaited(view, awaited.name()), std::back_inserter(key.facts));
+  }
+}
+
 // `queue delete` leaves the tasks, and beyond the limit on queues a task is stored without a declaration.
 void add_undeclared_queue(const SavedKey& key, SavedKeys& saved) {
   if ((key.delay_ms == 0 && key.facts.empty()) || saved.pools.contains(key.parent)) return;
@@ -107,6 +118,7 @@ Result<SavedKeys> read_saved_keys(const std::string& path, std::string_view pref
     const std::string name(key.key.substr(kScheduleKeyPrefix.size()));
     if ((name + '/').starts_with(prefix)) saved.schedules.insert(name);
   });
+  std::set<std::string> awaited_names;
   for_each_key_with_prefix(view, prefix, [&](const keyspace::KeyValue& key) {
     if (key.key.starts_with(kReservedKeyPrefix)) return;
     if (key.lease.is_set()) {
@@ -114,6 +126,7 @@ Result<SavedKeys> read_saved_keys(const std::string& path, std::string_view pref
       return;
     }
     add_undeclared_queue(saved.keys.emplace_back(saved_key_of(view, key)), saved);
+    add_awaited_results(view, saved.keys.back(), awaited_names);
   });
   if (const std::string queue(prefix.substr(0, prefix.size() - 1));
       prefix.ends_with('/') && saved.queues.contains(queue)) {

@@ -23,7 +23,7 @@ struct SavedKey {
   std::string parent;
   // A task's remaining delay at the time of the backup, rounded up.
   uint64_t delay_ms = 0;
-  // A task's failures and its uniqueness, for Moves.Import.
+  // A task's failures, its uniqueness, what it awaits and the results of that, for Moves.Import.
   std::vector<v1::Fact> facts;
 
   [[nodiscard]] std::string task() const { return key.substr(parent.size() + 1); }

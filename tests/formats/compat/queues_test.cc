@@ -1,6 +1,7 @@
 // The keys and records of queues, as frozen with feature level 4.
 #include <gtest/gtest.h>
 
+#include "coordination/work/after_record.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "coordination/work/task_attachments.h"
@@ -92,6 +93,24 @@ TEST(Queues, TheEndingsOfLevel13StayAsTheyWere) {
                      {{"task", encode(task)}, {"endings", command.build()}});
   TaskRecord read_task;
   EXPECT_TRUE(decode(read_golden_text(file).at("task"), read_task) && read_task == task);
+}
+
+TEST(Queues, TheFamiliesOfLevel13StayAsTheyWere) {
+  const std::string file = "13/families.txt";
+  v1::After after;
+  after.set_runs_after_failures(true);
+  v1::Awaited& awaited = *after.add_awaited();
+  awaited.set_name("parts/8f3a:");
+  awaited.set_count(300);
+  awaited.set_present(200);
+  const coordination::TaskName name{.queue = "emails", .task = "8f3a"};
+  coordination::CommandBuilder command;
+  add_after(name, after, command);
+  add_end_record(name, {.state = v1::NO_RESULT, .keep_ms = 1000, .ended_at = Revision(17)}, 1000, command);
+  expect_golden_text(file, "What a task awaits, and the end of one that was deleted: docs/internals/coordination.md",
+                     {{"after", coordination::encode_without_revision(after) + '\x11'}, {"records", command.build()}});
+  const auto read = coordination::decode_after_record(read_golden_text(file).at("after"));
+  EXPECT_TRUE(read && read->after.SerializeAsString() == after.SerializeAsString() && read->as_of == Revision(17));
 }
 
 }  // namespace

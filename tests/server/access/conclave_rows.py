@@ -305,6 +305,8 @@ ROWS = [
                lambda c: {"queue": queue(c), "tasks": [{"task": "t"}], "guards": [{"key": f"{c.name}/g".encode(), "create_revision": 0}]},
                "with a guard"),
     *operation(WRITE, "v1.Queues/EnqueueWithHeaders", "enqueue_with_headers", lambda c: {"queue": queue(c), "tasks": [{"task": "t"}]}),
+    *operation(BOTH, "v1.Queues/EnqueueAfter", "enqueue_after", lambda c: {
+        "queue": queue(c), "tasks": [{"task": "t", "after": {"awaited": [{"name": f"{c.name}/a:", "workers_keep_results": True}]}}]}),
     *operation(BOTH, "v1.Queues/Take", "take", take),
     row(SEE, "v1.Queues/Describe", lambda c: {"name": served_queue(c)}),
     list_row(SEE, "v1.Queues/List", served_queue, "queues", "name"),
@@ -314,6 +316,7 @@ ROWS = [
     row(WRITE, "v1.Queues/Update", lambda c: {"name": served_queue(c), "settings": {"paused": True}}),
     row(SEE, "v1.Queues/Task", lambda c: {"queue": served_queue(c), "task": "t"}),
     row(SEE, "v1.Queues/Outcome", lambda c: {"queue": served_queue(c), "task": "t", "workers_keep_results": True}),
+    row(READ, "v1.Queues/Outcomes", lambda c: {"queue": served_queue(c), "task": "t"}),
     row(WRITE, "v1.Queues/Cancel", lambda c: {"queue": served_queue(c), "task": "t"}),
     row(WRITE, "v1.Queues/Purge", lambda c: {"queue": served_queue(c)}),
     row(WRITE, "v1.Queues/Retry", lambda c: {"queue": served_queue(c)}),

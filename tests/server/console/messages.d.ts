@@ -95,17 +95,18 @@ interface Task {
   task: string; state?: 'RUNNING' | 'LATER' | 'DEAD' | 'DONE'; worker?: string; session?: string; for_ms?: string; attempts?: number;
   error?: string; due_in_ms?: string; values_hidden?: boolean; payload?: string; payload_bytes?: string; retrying?: boolean; stopping?: boolean;
   headers?: { name: string; value?: string }[]; stack_trace?: string; stack_trace_dropped?: boolean; result_state?: string; result?: string;
+  blocked?: boolean; awaited?: { name: string; unfinished?: string; first_unfinished?: string }[];
 }
 interface TaskList extends Paged { tasks?: Task[]; next_after?: string }
 interface AttemptCounts { done?: number; failed?: number; unknown?: boolean }
 interface PassPart { tasks?: string; skipped?: string; cursor?: string; forgotten_names?: string; counted_cursor?: string }
 interface Queue extends Named {
   waiting?: string; running?: string; later?: string; dead?: string; workers?: string; oldest_ms?: string; set_aside?: WorkerTrouble[];
-  wait_message?: string; retrying?: string; failing_for_ms?: string; history?: AttemptCounts[]; is_open?: boolean;
+  wait_message?: string; retrying?: string; failing_for_ms?: string; history?: AttemptCounts[]; is_open?: boolean; blocked?: string;
   errors?: { error: string; tasks?: number; dead?: number }[];
   settings?: {
     attempts?: number; backoff_ms?: string; backoff_max_ms?: string; running_max?: number; starts_per_second?: number;
-    running_per_key_max?: number; unique_for_ms?: string; paused?: boolean; keep_result_ms?: string;
+    running_per_key_max?: number; unique_for_ms?: string; paused?: boolean; keep_result_ms?: string; on_dead?: string;
   };
 }
 interface QueueList extends Paged { queues?: Queue[] }

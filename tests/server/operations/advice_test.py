@@ -387,6 +387,16 @@ class Work(Advice):
         self.type(lower, DURATION="1ms")
         self.wait_healed("results_filling")
 
+    def test_advice_for_tasks_in_a_cycle(self):
+        self.start_alone()
+        self.conclave("queue", "create", "steps", "--keep-result", "1h")
+        self.conclave("queue", "put", "steps", "", "--task", "first")
+        for task, other in ("second", "first"), ("first", "second"):
+            self.conclave("queue", "put", "steps", "", "--task", task, "--after", f"steps/{other}", "--after-failures")
+        (cancel,) = self.advice_for("tasks_in_a_cycle")
+        self.type(cancel, QUEUE="steps", TASK="first")
+        self.wait_healed("tasks_in_a_cycle")
+
     def test_advice_for_dead_tasks(self):
         self.start_alone()
         self.conclave("queue", "create", "emails", "--open")

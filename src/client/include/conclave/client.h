@@ -177,6 +177,10 @@ class [[nodiscard]] Client {
   // describe_task() has the stack trace of a dead task.
   [[nodiscard]] std::expected<std::string, Error> task_result(const std::string& queue, const std::string& task,
                                                               std::chrono::milliseconds wait = {});
+  // Calls `visit` for each task that this running or dead task has awaited, in the order of its `after` and then of
+  // their names. Fails with TASK_NOT_FINISHED while one of them is in its queue.
+  [[nodiscard]] std::expected<void, Error> awaited_results(const std::string& queue, const std::string& task,
+                                                           const std::function<void(const AwaitedResult&)>& visit);
   // Returns false if the queue already exists. Fails with kRejected (QUEUE_DIFFERS) if it has other settings.
   [[nodiscard]] std::expected<bool, Error> create_queue(const std::string& queue, const QueueSettings& settings = {});
   // Changes the given settings, and returns all of them. `{.paused = true}` pauses the queue.

@@ -134,6 +134,11 @@ class [[nodiscard]] Consumer {
 
 // ---- For producers ----
 
+// Tasks that another waits for. Their queue must keep results.
+struct Awaited {
+  std::string name{};  // QUEUE/TASK, or QUEUE/PREFIX: with a final colon for all tasks whose names begin so
+  uint32_t count = 0;  // how many you have enqueued with that prefix, so that one which vanishes is noticed
+};
 struct NewTask {
   std::string
       name{};  // If it is empty, the task gets `prefix` and random letters, which sort in the order of the call.
@@ -141,6 +146,9 @@ struct NewTask {
   std::chrono::milliseconds delay{0};
   std::string prefix{};  // such as "acme:", for a queue with a limit per key
   Headers headers{};
+  // It starts when none of these is in its queue any more. It dies if one has died, was cancelled or has vanished.
+  std::vector<Awaited> after{};
+  bool after_failures = false;  // it runs then too
 };
 struct EnqueueOptions {
   // Skips each task whose name is in the queue, or is still remembered as done.
@@ -158,6 +166,13 @@ struct Enqueued {
   EnqueueResult result = EnqueueResult::kEnqueued;
 };
 
+// How an awaited task has ended. See Client::awaited_results().
+struct AwaitedResult {
+  std::string queue{};
+  std::string name{};                          // of a task that has left no record, only the awaited prefix
+  std::expected<std::string, Error> result{};  // as Client::task_result() would return it
+};
+
 // ---- For operators ----
 
 // A setting that is left empty has its default, or stays as it is. Zero removes a limit. queue.proto has the details.
@@ -172,8 +187,14 @@ struct QueueSettings {
   std::optional<bool> paused{};
   std::optional<std::chrono::milliseconds> keep_result{};  // how long a finished task is kept with its result
   std::optional<bool> open{};  // Any put directly below the queue's name is a task. A new queue is closed by default.
+  std::optional<std::string> on_dead{};  // Each task that dies is also copied into this queue. Empty turns that off.
 };
 
+struct AwaitedState {
+  std::string name{};
+  int64_t unfinished = 0;
+  std::string first_unfinished{};  // QUEUE/TASK
+};
 struct TaskDescription {
   std::string name{};
   std::string state{};   // WAITING, RUNNING or LATER; from describe_task() also DEAD or DONE (queue.proto)
@@ -199,6 +220,8 @@ struct TaskDescription {
   std::string result{};
   bool retrying = false;  // the state is LATER because an attempt has failed
   bool stopping = false;  // it was cancelled, and keeps its place until its worker has stopped
+  bool blocked = false;   // the state is LATER because it awaits tasks that have not finished
+  std::vector<AwaitedState> awaited{};
 };
 struct ErrorCount {
   std::string error{};
@@ -225,6 +248,7 @@ struct QueueDescription {
   std::chrono::milliseconds failing_for{0};  // how long nearly all attempts have failed, if that is a minute or more
   std::vector<ErrorCount> errors{};          // the commonest, among up to 1,000 tasks; only describe_queue() sets them
   bool is_open = false;                      // also if the setting `open` has never been given
+  int64_t blocked = 0;                       // those of `later` that wait for other tasks
 };
 struct Retried {
   int64_t tasks = 0;
