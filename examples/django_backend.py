@@ -44,6 +44,7 @@ from django.utils.module_loading import import_string
 
 import conclave
 
+# Servers of version 0.7 take no more than this. A task that is due later is postponed, so run_after has no limit.
 DELAY_MAX = 30 * 86400
 KEEP_RESULT = 86400
 RESULT_BYTES_MAX = 16_384

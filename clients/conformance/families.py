@@ -16,6 +16,8 @@ def total_of(numbers, errors=()):
 
 
 class FamilyScenario(Scenario):
+    CLIENTS_PER_DRIVER = 2  # a service may have its own
+
     def work(self, driver, **fields):
         driver.do("work_family", **fields)
         return driver

@@ -135,6 +135,7 @@ class Scenario(unittest.TestCase):
     NODES = 1
     TLS = False
     MAY_FALL_BACK = False
+    CLIENTS_PER_DRIVER = 1
 
     @classmethod
     def setUpClass(cls):
@@ -150,7 +151,8 @@ class Scenario(unittest.TestCase):
     def tearDown(self):
         for driver in self.drivers:
             self.finish(driver)
-            self.assertLessEqual(driver.fallbacks(), int(self.MAY_FALL_BACK or suite.OPTIONS.only_http1), driver.lines[:10])
+            allowed = self.CLIENTS_PER_DRIVER if self.MAY_FALL_BACK or suite.OPTIONS.only_http1 else 0
+            self.assertLessEqual(driver.fallbacks(), allowed, driver.lines[:10])
         holds = [hold for driver in self.drivers for hold in driver.events("ended")]
         self.assertEqual(len(holds), sum(len(driver.events("granted")) for driver in self.drivers))
         name_of = operator.itemgetter("name")

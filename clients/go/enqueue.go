@@ -3,7 +3,7 @@ package conclave
 import (
 	"bytes"
 	"context"
-	"errors"
+	"strings"
 	"time"
 
 	"conclave.example/conclave/internal/limits"
@@ -20,12 +20,14 @@ type NewTask struct {
 	Headers map[string]string
 }
 
-// An EnqueueOption skips tasks whose names are taken. Without one, such a task gets the new value.
+// An EnqueueOption skips tasks whose names are taken, which otherwise get the new value, or has tasks wait for others.
 type EnqueueOption func(*enqueueOptions)
 
 type enqueueOptions struct {
-	ifAbsent  bool
-	uniqueFor time.Duration
+	ifAbsent      bool
+	uniqueFor     time.Duration
+	after         []string
+	afterFailures bool
 }
 
 // IfAbsent skips a task if the queue has one of that name.
@@ -33,6 +35,15 @@ func IfAbsent() EnqueueOption { return func(o *enqueueOptions) { o.ifAbsent = tr
 
 // UniqueFor is like [IfAbsent], and also skips the name for this long after its task is done.
 func UniqueFor(d time.Duration) EnqueueOption { return func(o *enqueueOptions) { o.uniqueFor = d } }
+
+// After blocks a task until up to 16 others have finished. Each name is QUEUE/TASK, or QUEUE/PREFIX: with a final colon for
+// all tasks whose names begin so. Their queues need KeepResult. If one has died or was cancelled, the task dies too.
+func After(names ...string) EnqueueOption {
+	return func(o *enqueueOptions) { o.after = append(o.after, names...) }
+}
+
+// AfterFailures has a task with [After] run instead of dying.
+func AfterFailures() EnqueueOption { return func(o *enqueueOptions) { o.afterFailures = true } }
 
 // EnqueueResult says what has happened to a task.
 type EnqueueResult string
@@ -78,29 +89,60 @@ func (s Store) EnqueueMany(ctx context.Context, queue string, tasks []NewTask, g
 			task.Name = randomName(task.Prefix, firstCount+uint32(i))
 		}
 		results[i] = Enqueued{task.Name, Added}
-		// An enqueue with an unknown outcome goes on after this call has returned.
-		listed[i] = wire.NewTask{Task: task.Name, Payload: bytes.Clone(task.Value), DelayMs: wire.Uint(wire.Milliseconds(task.Delay)),
-			Headers: wireHeaders(s.client.hook.merge(injected, task.Headers))}
+		var err error
+		if listed[i], err = s.wireTask(queue, task, injected, options, nil); err != nil {
+			return nil, err
+		}
 	}
 	var kind string
 	var body any
-	// A random name rules out the options.
-	if first := listed[0]; len(tasks) == 1 && tasks[0].Name == "" && s.guard == nil && len(first.Headers) == 0 {
+	// A random name rules out the options for uniqueness.
+	if first := listed[0]; len(tasks) == 1 && tasks[0].Name == "" && s.guard == nil && len(first.Headers) == 0 && first.After == nil {
 		kind, body = "enqueue", mergeable{&wire.Enqueue{Queue: queue, Task: first.Task, Payload: first.Payload, DelayMs: first.DelayMs}}
 	} else {
-		kind, body = "enqueue_many", &wire.EnqueueMany{Queue: queue, Tasks: listed, IfAbsent: options.ifAbsent,
-			UniqueForMs: wire.Uint(wire.Milliseconds(options.uniqueFor)), Guards: s.guard.keyGuards()}
+		kind, body = enqueueKind(first.After != nil), s.wireEnqueue(queue, listed, options)
 	}
-	answer, err := s.client.performOnAnySession(ctx, kind, body)
-	if Reason(err) == "GUARD_FAILED" && errors.Is(err, ErrRejected) && s.guard != nil {
-		return nil, s.guard.refusal()
-	} else if err != nil {
+	answer, err := s.sendEnqueue(ctx, kind, body)
+	if err != nil {
 		return nil, err
 	}
 	for i := range min(len(results), len(answer.Results)) {
 		results[i].Result = EnqueueResult(answer.Results[i])
 	}
 	return results, nil
+}
+
+// wireTask takes a task that has its name. It awaits the children besides the names in the options.
+func (s Store) wireTask(queue string, task NewTask, injected map[string]string, options enqueueOptions,
+	children []wire.Awaited) (wire.NewTask, error) {
+	after, err := options.wireAfter(queue, task.Name, children)
+	// An enqueue with an unknown outcome goes on after its call has returned.
+	return wire.NewTask{Task: task.Name, Payload: bytes.Clone(task.Value), DelayMs: wire.Uint(wire.Milliseconds(task.Delay)),
+		Headers: wireHeaders(s.client.hook.merge(injected, task.Headers)), After: after}, err
+}
+
+func (s Store) wireEnqueue(queue string, tasks []wire.NewTask, options enqueueOptions) *wire.EnqueueMany {
+	return &wire.EnqueueMany{Queue: queue, Tasks: tasks, IfAbsent: options.ifAbsent,
+		UniqueForMs: wire.Uint(wire.Milliseconds(options.uniqueFor)), Guards: s.guard.keyGuards()}
+}
+
+func enqueueKind(involvesWaiting bool) string {
+	if involvesWaiting {
+		return "enqueue_after"
+	}
+	return "enqueue_many"
+}
+
+func (s Store) sendEnqueue(ctx context.Context, kind string, body any) (wire.Answer, error) {
+	answer, err := s.client.performOnAnySession(ctx, kind, body)
+	switch own := asError(err); {
+	case own == nil || own.Kind != ErrRejected:
+	case own.Reason == "GUARD_FAILED" && s.guard != nil:
+		err = s.guard.refusal()
+	case kind == "enqueue_after" && strings.HasSuffix(own.Message, "the request is empty"): // It has skipped the unknown operation.
+		err = newError(ErrRejected, "NOT_YET", "the server is too old for tasks that wait for others; upgrade all servers of the cluster")
+	}
+	return answer, err
 }
 
 // mergeable marks an enqueue that may share an operation. Such calls are concurrent, so their tasks have no order.
@@ -111,7 +153,7 @@ func (o enqueueOptions) check(queue string, tasks []NewTask) error {
 	for _, task := range tasks {
 		size += len(task.Value)
 		switch {
-		case task.Name == "" && o != enqueueOptions{}:
+		case task.Name == "" && (o.ifAbsent || o.uniqueFor != 0):
 			return invalid("IfAbsent and UniqueFor need the task's name, because a random name is always new")
 		case task.Name != "" && task.Prefix != "":
 			return invalid("Prefix is for a random name, so a task has either a Name or a Prefix")
@@ -125,7 +167,7 @@ func (o enqueueOptions) check(queue string, tasks []NewTask) error {
 		return newError(ErrRejected, "INVALID_REQUEST", "one call enqueues at most %d tasks with 1 MiB of values, not %d with %d bytes",
 			limits.TasksPerEnqueueMax, len(tasks), size)
 	}
-	return firstError(checkNames(queue), checkRange("UniqueFor", o.uniqueFor, 0, limits.TaskDelayMax))
+	return firstError(checkNames(queue), checkRange("UniqueFor", o.uniqueFor, 0, limits.QueueTimeMax))
 }
 
 func (c *Client) performOnAnySession(ctx context.Context, kind string, body any) (wire.Answer, error) {

@@ -25,6 +25,8 @@ type Grant struct {
 	task     *Task                  // or nil
 	headers  map[string]string      // of a task
 	result   atomic.Pointer[[]byte] // of a task
+	consumer *queueRole             // of a task that a cluster has assigned
+	awaited  []AwaitedOutcome       // of a task of MakeTask
 	ridesOut bool
 	isClaim  bool // It is a lock or a term.
 	ctx      context.Context

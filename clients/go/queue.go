@@ -32,7 +32,7 @@ func (c *Client) Work(ctx context.Context, queue string, function func(context.C
 	q := &queueRole{function: function, queues: append([]string{queue}, options.Then...), name: cmp.Or(options.Name, nameOfThisProcess()),
 		atOnce: cmp.Or(options.AtOnce, 1)}
 	if err := firstError(checkNames(q.queues...), checkNames(q.name), checkRange("AtOnce", q.atOnce, 1, limits.TasksPerWorkerMax),
-		checkRange("RunMax", options.RunMax, 0, limits.TaskDelayMax)); err != nil {
+		checkRange("RunMax", options.RunMax, 0, limits.QueueTimeMax)); err != nil {
 		return err
 	}
 	q.worker = c.newWorker(q, "work", strings.Join(q.queues, ","), options.RideOut)
@@ -46,20 +46,20 @@ func (c *Client) Work(ctx context.Context, queue string, function func(context.C
 // RetryAfter returns an error for a task's function that fails the attempt, and chooses the delay before the next one,
 // up to 30 days.
 func RetryAfter(delay time.Duration, err error) error {
-	return &verdict{cause: err, retryAfterMs: delayMs(delay)}
+	return &verdict{cause: err, retryAfterMs: delayMs(delay, limits.QueueTimeMax)}
 }
 
-// Postpone returns an error for a task's function that has the task run again after a delay of up to 30 days. That costs
+// Postpone returns an error for a task's function that has the task run again after a delay of up to 400 days. That costs
 // no attempt, and is no failure.
 func Postpone(delay time.Duration) error {
-	return &verdict{cause: ErrPostponed, retryAfterMs: delayMs(delay), postpones: true}
+	return &verdict{cause: ErrPostponed, retryAfterMs: delayMs(delay, limits.TaskDelayMax), postpones: true}
 }
 
 // ErrPostponed matches the error of [Postpone], so that a hook can tell it from a failure.
 var ErrPostponed = errors.New("the task was postponed")
 
-func delayMs(delay time.Duration) *wire.Uint {
-	return Ptr(wire.Uint(wire.Milliseconds(min(max(delay, 0), limits.TaskDelayMax))))
+func delayMs(delay, most time.Duration) *wire.Uint {
+	return Ptr(wire.Uint(wire.Milliseconds(min(max(delay, 0), most))))
 }
 
 // DoNotRetry returns an error for a task's function that moves the task to the queue QUEUE.dead at once.
@@ -93,7 +93,7 @@ type queueRole struct {
 	name       string
 	atOnce     int
 	takesTurns bool // Otherwise the earlier queues have priority.
-
+	waits      resultWaits
 }
 
 func (q *queueRole) consume(capacity int) *wire.Consume {
@@ -131,7 +131,7 @@ func (q *queueRole) unregister(s *shift) {
 func (q *queueRole) prepare(j *job, value []byte) func() error {
 	j.grant.taskKey = j.key()
 	task := &Task{Grant: j.grant, Queue: j.Source, Key: j.grant.taskKey, Value: value, Attempt: j.attempt()}
-	j.grant.task, j.grant.headers = task, headersOf(j.item.Headers)
+	j.grant.task, j.grant.headers, j.grant.consumer = task, headersOf(j.item.Headers), q
 	return func() error { return q.function(task.Context(), task) }
 }
 

@@ -24,12 +24,14 @@ type QueueSettings struct {
 	Paused           *bool
 	KeepResult       *time.Duration // how long a done task is remembered with its result; not at all by default
 	Open             *bool          // Any put directly below the queue's name is a task. A new queue is closed by default.
+	OnDead           *string        // Each task that dies is also copied into this queue. An empty name turns that off.
 }
 
 // QueueDescription is the state of a queue.
 type QueueDescription struct {
 	Name                                   string
 	Waiting, Running, Later, Dead, Workers int
+	Blocked                                int              // those of Later that wait for other tasks
 	Oldest                                 time.Duration    // how long the oldest waiting task has waited
 	Longest                                *TaskDescription // the task that has been running longest
 	Settings                               QueueSettings
@@ -68,7 +70,7 @@ type TaskDescription struct {
 	Value        []byte        // Only DescribeTask gives this, and only up to 64 KiB. Otherwise it is nil.
 }
 
-// TaskDetails adds a task's headers, stack trace and result to its description.
+// TaskDetails adds a task's headers, stack trace, result and awaited tasks to its description.
 type TaskDetails struct {
 	TaskDescription
 	Headers           map[string]string
@@ -76,6 +78,17 @@ type TaskDetails struct {
 	StackTraceDropped bool   // It was dropped to protect a quota or a write rate.
 	ResultState       ResultState
 	Result            []byte
+	Blocked           bool // The state is TaskLater because a task that it awaits is in its queue.
+	Awaited           []AwaitedState
+
+	_ struct{}
+}
+
+// AwaitedState says how far one of the names or prefixes is that a task awaits.
+type AwaitedState struct {
+	Name            string // QUEUE/TASK or QUEUE/PREFIX:
+	Unfinished      int
+	FirstUnfinished string // QUEUE/TASK; empty if the user may not see that queue
 
 	_ struct{}
 }
@@ -140,13 +153,19 @@ func (s QueueSettings) fields() (wire.Fields, error) {
 	if s.Open != nil {
 		fields["open"] = *s.Open
 	}
+	if s.OnDead != nil {
+		if err := checkNames(*s.OnDead); err != nil {
+			return nil, err
+		}
+		fields["on_dead"] = *s.OnDead
+	}
 	return fields, firstError(setCount("attempts", "Attempts", s.Attempts, 1, limits.TaskAttemptsMax),
 		setCount("running_max", "RunningMax", s.RunningMax, 0, math.MaxInt32),
 		setCount("running_per_key_max", "RunningPerKeyMax", s.RunningPerKeyMax, 0, math.MaxInt32),
-		setDuration(fields, "backoff_ms", "Backoff", s.Backoff, limits.TaskDelayMax),
-		setDuration(fields, "backoff_max_ms", "BackoffMax", s.BackoffMax, limits.TaskDelayMax),
-		setDuration(fields, "unique_for_ms", "UniqueFor", s.UniqueFor, limits.TaskDelayMax),
-		setDuration(fields, "keep_result_ms", "KeepResult", s.KeepResult, limits.TaskDelayMax))
+		setDuration(fields, "backoff_ms", "Backoff", s.Backoff, limits.QueueTimeMax),
+		setDuration(fields, "backoff_max_ms", "BackoffMax", s.BackoffMax, limits.QueueTimeMax),
+		setDuration(fields, "unique_for_ms", "UniqueFor", s.UniqueFor, limits.QueueTimeMax),
+		setDuration(fields, "keep_result_ms", "KeepResult", s.KeepResult, limits.QueueTimeMax))
 }
 
 // DescribeQueue counts the queue's tasks and workers.
@@ -190,7 +209,7 @@ func (c *Client) DescribeTask(ctx context.Context, queue, task string) (TaskDesc
 	return details.TaskDescription, err
 }
 
-// TaskDetails is [Client.DescribeTask] with the headers, the last stack trace and the result.
+// TaskDetails is [Client.DescribeTask] with the headers, the last stack trace, the result and the awaited tasks.
 func (c *Client) TaskDetails(ctx context.Context, queue, task string) (TaskDetails, error) {
 	var answer taskAnswer
 	if err := c.ask(ctx, "queue/task", reading, wire.Fields{"queue": queue, "task": task}, &answer); err != nil {
@@ -200,8 +219,13 @@ func (c *Client) TaskDetails(ctx context.Context, queue, task string) (TaskDetai
 	if description.State != TaskDone && len(answer.Payload) == int(answer.PayloadBytes) {
 		description.Value = append([]byte{}, answer.Payload...)
 	}
+	var awaited []AwaitedState
+	for _, each := range answer.Awaited {
+		awaited = append(awaited, AwaitedState{Name: each.Name, Unfinished: int(each.Unfinished), FirstUnfinished: each.First})
+	}
 	return TaskDetails{TaskDescription: description, Headers: headersOf(answer.Headers), StackTrace: answer.StackTrace,
-		StackTraceDropped: answer.StackTraceDropped, ResultState: cmp.Or(answer.ResultState, NoResult), Result: answer.Result}, nil
+		StackTraceDropped: answer.StackTraceDropped, ResultState: cmp.Or(answer.ResultState, NoResult), Result: answer.Result,
+		Blocked: answer.Blocked, Awaited: awaited}, nil
 }
 
 // RetryTask makes a failed or dead task due at once, and resets its attempts.
@@ -290,6 +314,7 @@ type queueAnswer struct {
 	Name                                   string
 	Existed                                bool
 	Waiting, Running, Later, Dead, Workers wire.Int
+	Blocked                                wire.Int
 	Oldest                                 wire.Int `json:"oldest_ms"`
 	Longest                                *taskAnswer
 	SetAside                               troublesAnswer `json:"set_aside"`
@@ -304,6 +329,7 @@ type queueAnswer struct {
 		Paused           *bool
 		KeepResult       *wire.Int `json:"keep_result_ms"`
 		Open             *bool
+		OnDead           *string `json:"on_dead"`
 	}
 }
 
@@ -316,9 +342,9 @@ func (a queueAnswer) convert() (string, QueueDescription) {
 	}
 	s := a.Settings
 	queue := QueueDescription{Name: a.Name, Waiting: int(a.Waiting), Running: int(a.Running), Later: int(a.Later), Dead: int(a.Dead),
-		Workers: int(a.Workers), Oldest: a.Oldest.Duration(), Settings: QueueSettings{s.Attempts, duration(s.Backoff),
-			duration(s.BackoffMax), s.RunningMax, s.StartsPerSecond, s.RunningPerKeyMax, duration(s.UniqueFor), s.Paused,
-			duration(s.KeepResult), s.Open}}
+		Blocked: int(a.Blocked), Workers: int(a.Workers), Oldest: a.Oldest.Duration(), Settings: QueueSettings{s.Attempts,
+			duration(s.Backoff), duration(s.BackoffMax), s.RunningMax, s.StartsPerSecond, s.RunningPerKeyMax,
+			duration(s.UniqueFor), s.Paused, duration(s.KeepResult), s.Open, s.OnDead}}
 	if a.Longest != nil {
 		_, longest := a.Longest.convert()
 		queue.Longest = &longest
@@ -342,6 +368,12 @@ type taskAnswer struct {
 	StackTraceDropped   bool        `json:"stack_trace_dropped"`
 	ResultState         ResultState `json:"result_state"`
 	Result              []byte
+	Blocked             bool
+	Awaited             []struct {
+		Name       string
+		Unfinished wire.Int
+		First      string `json:"first_unfinished"`
+	}
 }
 
 func (a taskAnswer) convert() (string, TaskDescription) {

@@ -35,6 +35,8 @@ func (e *DeadTaskError) Error() string { return e.Text }
 //   - NO_TASK: it never existed, was cancelled, or was done more than KeepResult ago.
 //   - RESULT_TOO_LARGE, RESULT_DROPPED: it is done, but its result had more than 16 KiB, or the cluster was out of room.
 //   - RESULTS_NOT_KEPT: the queue lacks the setting.
+//   - RESULT_WAIT_DEADLOCK: ctx stems from a task, and for 15 seconds all slots of its worker have waited for tasks that
+//     need one of those slots.
 func (c *Client) TaskResult(ctx context.Context, queue, task string) ([]byte, error) {
 	return resultQuery{client: c, queue: queue, task: task}.wait(ctx)
 }
@@ -74,10 +76,14 @@ func (q resultQuery) poll(ctx context.Context) ([]byte, error) {
 func (q resultQuery) wait(given context.Context) ([]byte, error) {
 	ctx, cancel := q.client.untilClosed(given)
 	defer cancel()
+	watched := beginResultWait(given, q)
+	defer watched.end()
 	for {
 		task, err := q.ask(ctx)
-		if err == nil && !task.isFinished() {
-			task = q.waitAtServer(ctx, task)
+		if err != nil {
+			watched.onOutage()
+		} else if !task.isFinished() {
+			task, err = q.waitAtServer(ctx, task, watched)
 		}
 		switch {
 		case err == nil && task.isFinished():
@@ -98,9 +104,13 @@ func (q resultQuery) wait(given context.Context) ([]byte, error) {
 }
 
 // waitAtServer returns the latest description when the task is finished, when ctx ends, and after any trouble.
-func (q resultQuery) waitAtServer(ctx context.Context, latest taskAnswer) taskAnswer {
+// Its only error is a deadlock.
+func (q resultQuery) waitAtServer(ctx context.Context, latest taskAnswer, watched *resultWait) (taskAnswer, error) {
 	c, request := q.client, q.request()
 	for {
+		if err := watched.check(latest); err != nil {
+			return latest, err
+		}
 		now := clock.Now()
 		endsAt := now.Truncate(waitRound) + waitRound
 		request["wait_ms"] = wire.Milliseconds(endsAt - now)
@@ -108,10 +118,10 @@ func (q resultQuery) waitAtServer(ctx context.Context, latest taskAnswer) taskAn
 		call := transport.Call{Path: "/v1/queue/outcome", Body: transport.Encode(request), Timeout: 2*waitRound + c.cluster.Timeout/3, IsHeld: true}
 		var task taskAnswer
 		if c.cluster.Post(ctx, c.caller.failover.Server(), call, &task) != nil {
-			return latest
+			return latest, nil
 		}
 		if latest = task; task.isFinished() || !transport.Sleep(ctx, endsAt+waitRoundGap-clock.Now()) {
-			return latest
+			return latest, nil
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	ossignal "os/signal"
+	"reflect"
 	"sync"
 	"syscall"
 	"time"
@@ -38,13 +39,14 @@ type Service struct {
 	Keep time.Duration
 	// Around is called in place of each function, on its goroutine. It must call next, and its result counts as the function's.
 	Around func(ctx context.Context, job Job, next func(context.Context) error) error
-	// JobsAtOnce is how many tasks all typed jobs run together, up to 1,000; 8 by default.
+	// JobsAtOnce is how many tasks all typed jobs without their own AtOnce run together, up to 1,000; 8 by default.
 	JobsAtOnce int
 
 	mu           sync.Mutex
 	declarations map[string]part // by subject, such as `the queue "emails"`
 	functions    map[string]part
 	jobs         []registeredJob
+	separateJobs []registeredJob // Each has its own worker.
 	latest       *serviceRun
 }
 
@@ -107,8 +109,25 @@ func (s *Service) Lead(election string, function func(context.Context, *Held) er
 // election NAME.declarer declares the line, so an edit takes effect at the latest when the old release is gone.
 func (s *Service) Cron(name, expression string, function func(context.Context, *Task) error, options CronOptions) {
 	s.Work(name, function, options.Worker)
+	s.addSchedule(name, expression, name, options)
+}
+
+// Schedule declares a cron line as [Service.Cron] does, but its runs are the call, which any service may handle. It panics
+// if the call has options, or if the options have a Value or a Worker.
+func (s *Service) Schedule(name, expression string, call Call, options CronOptions) {
+	if _, err := call.Schedule(expression); err != nil {
+		panic(err.Error())
+	}
+	if options.Value != nil || !reflect.ValueOf(options.Worker).IsZero() {
+		panic("conclave: " + subject("schedule", name) + " has its value from the call and no worker, so it takes no Value or Worker")
+	}
+	options.Value = append([]byte{}, call.Value...)
+	s.addSchedule(name, expression, call.Queue, options)
+}
+
+func (s *Service) addSchedule(name, expression, queue string, options CronOptions) {
 	s.register(&s.functions, subject("schedule", name), part{registersAs: subject("election", name+".declarer"),
-		run: func(r *serviceRun) error { return r.keepSchedule(name, expression, options) }})
+		run: func(r *serviceRun) error { return r.keepSchedule(name, expression, queue, options) }})
 }
 
 // DeclareQueue has the service create a queue before it works on it. Whoever changed a setting last wins: an edit

@@ -147,12 +147,12 @@ func (d declarer) declarePool(pool string, shards int, settings PoolSettings) er
 	}))
 }
 
-func (r *serviceRun) keepSchedule(name, expression string, options CronOptions) error {
+func (r *serviceRun) keepSchedule(name, expression, queue string, options CronOptions) error {
 	line, err := options.fields()
 	if err != nil {
 		return err
 	}
-	line["expression"], line["queue"] = expression, name
+	line["expression"], line["queue"] = expression, queue
 	send := func(ctx context.Context, method string) error {
 		return r.declare(ctx, name, func() error {
 			return r.client.ask(ctx, method, idempotent, wire.Fields{"name": name, "settings": line}, nil)

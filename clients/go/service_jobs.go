@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"conclave.example/conclave/internal/limits"
 )
 
-// All typed jobs of a service share one worker. Their queues take turns, and its session also declares them.
+// The typed jobs of a service share one worker, unless they have their own limit.
+// Their queues take turns, and its session also declares them.
 
 const (
 	defaultJobsAtOnce = 8
@@ -21,6 +23,7 @@ type registeredJob struct {
 	queue    string
 	settings QueueSettings
 	runMax   time.Duration
+	atOnce   int // zero if it shares the worker
 	function func(context.Context, *Task) error
 }
 
@@ -29,11 +32,14 @@ func (s *Service) addJob(job registeredJob) {
 	defer s.mu.Unlock()
 	// The first job's part runs the worker, which reports its first queue when the cluster has accepted it.
 	added := part{run: func(r *serviceRun) error { return r.runJobs(s.jobs, cmp.Or(s.JobsAtOnce, defaultJobsAtOnce)) }}
-	if len(s.jobs) > 0 {
+	list := &s.jobs
+	if job.atOnce != 0 {
+		added, list = part{run: func(r *serviceRun) error { return r.runJobs([]registeredJob{job}, job.atOnce) }}, &s.separateJobs
+	} else if len(s.jobs) > 0 {
 		added = part{run: func(*serviceRun) error { return nil }, registersAs: subject("queue", s.jobs[0].queue)}
 	}
 	s.add(&s.functions, subject("queue", job.queue), added)
-	s.jobs = append(s.jobs, job)
+	*list = append(*list, job)
 }
 
 // checkJobs needs the mutex.
@@ -41,12 +47,13 @@ func (s *Service) checkJobs() error {
 	if len(s.jobs) > limits.QueuesInTurnsMax {
 		return invalid("a service has at most %d jobs, not %d", limits.QueuesInTurnsMax, len(s.jobs))
 	}
-	for _, job := range s.jobs {
+	for _, job := range slices.Concat(s.jobs, s.separateJobs) {
 		_, err := job.settings.fields()
 		if s.declarations[subject("queue", job.queue)].run != nil && job.settings != (QueueSettings{}) {
-			err = invalid("it has Settings, so DeclareQueue cannot declare its queue too")
+			err = invalid("it has Settings or OnDead, so DeclareQueue cannot declare its queue too")
 		}
-		if err := firstError(err, checkNames(job.queue), checkRange("RunMax", job.runMax, 0, limits.TaskDelayMax)); err != nil {
+		if err := firstError(err, checkNames(job.queue), checkRange("RunMax", job.runMax, 0, limits.QueueTimeMax),
+			checkRange("AtOnce", job.atOnce, 0, limits.TasksPerWorkerMax)); err != nil {
 			return fmt.Errorf("cannot handle the job %q: %w", job.queue, err)
 		}
 	}

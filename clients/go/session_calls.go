@@ -24,7 +24,7 @@ var paths = func() map[string]string {
 		"election": {"campaign", "resign"},
 		"group":    {"join", "update", "leave"},
 		"pool":     {"serve", "stop_serving", "give_back"},
-		"queue":    {"consume", "done", "failed", "postpone", "enqueue", "enqueue_many"},
+		"queue":    {"consume", "done", "failed", "postpone", "enqueue", "enqueue_many", "enqueue_after"},
 	} {
 		for _, kind := range kinds {
 			paths[kind] = "/v1/" + service + "/" + kind

@@ -136,6 +136,7 @@ func isLargeEnqueue(request core.Request) bool {
 			for _, header := range task.Headers {
 				size += len(header.Name) + len(header.Value)
 			}
+			size += afterBytes(task.After)
 		}
 	}
 	return size > limits.SmallBytesMax

@@ -53,6 +53,8 @@ type TaskOptions struct {
 	Token       int64 // 1 by default
 	// Client gets the task's calls such as Put and Enqueue, without a guard. Only those calls need one.
 	Client *Client
+	// Awaited is what [TypedJob.Awaited] and [Task.Awaited] yield for the task.
+	Awaited []AwaitedOutcome
 
 	_ struct{}
 }
@@ -61,7 +63,8 @@ type TaskOptions struct {
 // uses [TaskOf], pass it the task's Context. The task is told to stop when ctx ends.
 func MakeTask(ctx context.Context, options TaskOptions) *Task {
 	queue, name := cmp.Or(options.Queue, "queue"), cmp.Or(options.Name, "task")
-	g := &Grant{Store: Store{client: options.Client}, name: name, token: cmp.Or(options.Token, 1), headers: options.Headers, ctx: ctx}
+	g := &Grant{Store: Store{client: options.Client}, name: name, token: cmp.Or(options.Token, 1), headers: options.Headers, ctx: ctx,
+		awaited: options.Awaited}
 	g.task = &Task{Grant: g, Queue: queue, Key: queue + "/" + name, Value: options.Value, Attempt: cmp.Or(options.Attempt, 1)}
 	return g.task
 }

@@ -3,6 +3,8 @@ package conclave
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"conclave.example/conclave/internal/limits"
@@ -14,23 +16,36 @@ import (
 //
 // Args is a struct. It travels as a JSON object, by the rules of [encoding/json]: a missing field stays zero and an unknown
 // one is ignored, so two releases can overlap. Result is anything that JSON carries, or struct{} for none.
+// Args can be struct{} too.
 type TypedJob[Args, Result any] struct {
 	Queue string
 	// The service that handles the job declares these, as in [Service.DeclareQueue]. A result needs KeepResult.
 	Settings QueueSettings
 	RunMax   time.Duration // see [WorkOptions]
+	// Unless AtOnce is zero, a service gives the job a worker of its own with so many slots, beside [Service.JobsAtOnce].
+	AtOnce int
+	// OnDead is called with the arguments of each task that dies, also by a crash. That call has the headers
+	// conclave-origin-queue, conclave-origin-task, conclave-attempts and conclave-error. A service must handle that job too.
+	OnDead JobWith[Args]
 
 	_ struct{}
 }
 
+// A JobWith is a [TypedJob] with these arguments and any result.
+type JobWith[Args any] interface{ queueFor(*Args) string }
+
+func (j TypedJob[Args, Result]) queueFor(*Args) string { return j.Queue }
+
 // JobOptions describes one enqueue of a [TypedJob].
 type JobOptions struct {
-	Name, Prefix string            // see [NewTask]
-	Headers      map[string]string // see [NewTask]
-	Delay        time.Duration
-	At           time.Time     // The task starts no earlier. It may be up to 30 days ahead, and replaces Delay.
-	IfAbsent     bool          // see [IfAbsent]
-	UniqueFor    time.Duration // see [UniqueFor]
+	Name, Prefix  string            // see [NewTask]
+	Headers       map[string]string // see [NewTask]
+	Delay         time.Duration
+	At            time.Time     // The task starts no earlier. It may be up to 400 days ahead, and replaces Delay.
+	IfAbsent      bool          // see [IfAbsent]
+	UniqueFor     time.Duration // see [UniqueFor]
+	After         []string      // see [After]
+	AfterFailures bool          // see [AfterFailures]; it also applies to the children of [TypedJob.EnqueueAfter]
 
 	_ struct{}
 }
@@ -49,17 +64,49 @@ type JobHandle[Result any] struct {
 
 // Enqueue adds a task that calls the job with these arguments. It refuses arguments that would not arrive as they are.
 func (j TypedJob[Args, Result]) Enqueue(ctx context.Context, producer Producer, args Args, options JobOptions) (JobHandle[Result], error) {
-	value, err := encodeArguments(args)
-	if err != nil {
-		return JobHandle[Result]{}, newError(ErrRejected, "INVALID_REQUEST", "cannot enqueue the job %q: %v", j.Queue, err)
-	}
-	delay, err := options.delay()
+	call, err := j.encode(args, options)
 	if err != nil {
 		return JobHandle[Result]{}, err
 	}
-	task := NewTask{Value: value, Name: options.Name, Prefix: options.Prefix, Delay: delay, Headers: options.Headers}
-	uniqueness := func(o *enqueueOptions) { o.ifAbsent, o.uniqueFor = options.IfAbsent, options.UniqueFor }
-	enqueued, err := producer.store().Enqueue(ctx, j.Queue, task, uniqueness)
+	task, chosen, err := call.split()
+	if err != nil {
+		return JobHandle[Result]{}, err
+	}
+	enqueued, err := producer.store().Enqueue(ctx, j.Queue, task, func(o *enqueueOptions) { *o = chosen })
+	return j.handleOf(producer, enqueued, err)
+}
+
+// EnqueueAfter adds the children, and then a task of this job that runs when they have all finished; see [Store.EnqueueAfter].
+// The job reads their results with [TypedJob.Awaited].
+func (j TypedJob[Args, Result]) EnqueueAfter(ctx context.Context, producer Producer, children []Call, args Args,
+	options JobOptions) (JobHandle[Result], error) {
+	parent, err := j.encode(args, options)
+	if err != nil {
+		return JobHandle[Result]{}, err
+	}
+	enqueued, err := producer.store().EnqueueAfter(ctx, children, parent)
+	return j.handleOf(producer, enqueued, err)
+}
+
+// Call returns the call of the job with these arguments, without enqueueing it. It makes the checks of [TypedJob.Enqueue].
+func (j TypedJob[Args, Result]) Call(args Args, options JobOptions) (Call, error) {
+	options.Headers, options.After = maps.Clone(options.Headers), slices.Clone(options.After)
+	call, err := j.encode(args, options)
+	if err == nil {
+		_, _, err = call.checked()
+	}
+	return call, err
+}
+
+func (j TypedJob[Args, Result]) encode(args Args, options JobOptions) (Call, error) {
+	value, err := encodeArguments(args)
+	if err != nil {
+		return Call{}, newError(ErrRejected, "INVALID_REQUEST", "cannot enqueue the job %q: %v", j.Queue, err)
+	}
+	return Call{Queue: j.Queue, Value: value, Options: options, workersKeepResults: j.Settings.keepsResults()}, nil
+}
+
+func (j TypedJob[Args, Result]) handleOf(producer Producer, enqueued Enqueued, err error) (JobHandle[Result], error) {
 	if err != nil {
 		return JobHandle[Result]{}, err
 	}
@@ -75,7 +122,7 @@ func (o JobOptions) delay() (time.Duration, error) {
 	case o.Delay != 0:
 		return 0, invalid("a task has either a Delay or a time to start At")
 	case time.Until(o.At) > limits.TaskDelayMax:
-		return 0, invalid("At may be up to 30 days ahead, and %v is later", o.At)
+		return 0, invalid("At may be up to 400 days ahead, and %v is later", o.At)
 	}
 	return max(time.Until(o.At), 0), nil
 }
@@ -107,7 +154,7 @@ func (h JobHandle[Result]) decode(encoded []byte, err error) (result Result, _ e
 }
 
 // Handle registers the job's function with a service. Its error and its context are as in [Client.Work], and [TaskOf] finds
-// its task. All jobs of a service share one session and [Service.JobsAtOnce], and take turns.
+// its task. The jobs without AtOnce share one session and [Service.JobsAtOnce], and take turns.
 func (j TypedJob[Args, Result]) Handle(service *Service, function func(context.Context, Args) (Result, error)) {
 	if function == nil {
 		panic("conclave: a service's function is nil")
@@ -115,7 +162,12 @@ func (j TypedJob[Args, Result]) Handle(service *Service, function func(context.C
 	if err := checkArgumentsType[Args](); err != nil {
 		panic("conclave: cannot handle the job " + j.Queue + ": " + err.Error())
 	}
-	service.addJob(registeredJob{j.Queue, j.Settings, j.RunMax, func(ctx context.Context, task *Task) error {
+	if j.OnDead != nil && j.Settings.OnDead != nil {
+		panic("conclave: cannot handle the job " + j.Queue + ": it has both OnDead and Settings.OnDead")
+	} else if j.OnDead != nil {
+		j.Settings.OnDead = Ptr(j.OnDead.queueFor(nil))
+	}
+	service.addJob(registeredJob{j.Queue, j.Settings, j.RunMax, j.AtOnce, func(ctx context.Context, task *Task) error {
 		args, err := decodeArguments[Args](task.Value)
 		if err != nil {
 			return err

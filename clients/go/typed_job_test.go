@@ -79,7 +79,8 @@ func TestAJobHasItsOptionsItsTaskAndTheHookAroundIt(t *testing.T) {
 
 	later := must(job.Enqueue(ctx, client, order{}, conclave.JobOptions{At: time.Now().Add(10 * time.Hour)}))
 	equal(t, must(client.DescribeTask(ctx, job.Queue, later.Name)).DueIn.Round(time.Hour), 10*time.Hour)
-	for _, options := range []conclave.JobOptions{{At: time.Now(), Delay: time.Hour}, {At: time.Now().AddDate(0, 0, 40)}, {IfAbsent: true}} {
+	for _, options := range []conclave.JobOptions{{At: time.Now(), Delay: time.Hour}, {At: time.Now().AddDate(0, 0, 401)},
+		{IfAbsent: true}} {
 		fails(t, errorOf(job.Enqueue(ctx, client, order{}, options)), "INVALID_OPTIONS", conclave.ErrRejected)
 	}
 }

@@ -101,7 +101,7 @@ def go_name(field: Field) -> str:
 def is_go_pointer(schema: Schema, field: Field) -> bool:
     """A number or flag in a oneof is none, so its zero cannot be sent. The libraries need no such zero."""
     is_message = field.type in schema.messages
-    return field.label == "optional" or (is_message and (field.label == "oneof" or field.type == "Error"))
+    return field.label == "optional" or (is_message and (field.label == "oneof" or field.type in ("Error", "After")))
 
 
 def go_struct(schema: Schema, name: str) -> list[str]:

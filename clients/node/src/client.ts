@@ -6,9 +6,14 @@ import type { Held } from "./claims/held";
 import { acquire, type LockOptions, withLock } from "./claims/lock";
 import { invalid } from "./errors";
 import { Keys } from "./keys/keys";
+import type { GuardOptions } from "./keys/txn";
+import type { TaskCall } from "./queues/call";
 import type { StandardSchema } from "./queues/codecs";
+import { enqueueAll } from "./queues/enqueue-all";
+import { enqueueFamily, type FamilyOptions } from "./queues/family";
 import { Queue, type QueueOptions } from "./queues/queue";
 import { describeSchedule, Schedule, type ScheduleAnswer, type ScheduleDescription } from "./queues/schedule";
+import type { Enqueued } from "./queues/task-handle";
 import { type CallOptions, Runtime } from "./runtime";
 import type { ClientOptions } from "./settings/settings";
 import { type Int, numberOf } from "./wire/json";
@@ -103,6 +108,24 @@ export class Client extends Keys implements AsyncDisposable {
   queue<Data = unknown, Result = unknown>(name: string, options?: QueueOptions<Data>): Queue<Data, Result>;
   queue(name: string, options: QueueOptions<unknown> = {}): Queue {
     return new Queue(this.#runtime, name, options);
+  }
+
+  /**
+   * Adds any number of children, and `then` a parent that runs when they have all finished. Returns the parent. If a child dies or is
+   * cancelled, the parent dies too, unless it has `afterFailures`.
+   *
+   * The children get their names from this call, and their queues need `keepResultMs`. They can have up to 16 pairs of a queue and a
+   * prefix. After an error some children may run without a parent, and a repeat adds all of them anew.
+   */
+  enqueueAll<Result>(tasks: Iterable<TaskCall>, options: FamilyOptions<Result>): Promise<Enqueued<Result>>;
+  /** Adds any number of tasks, for any queues. It checks all, and then sends parts, so some may be enqueued despite an error. */
+  enqueueAll<Result>(tasks: Iterable<TaskCall<Result>>, options?: GuardOptions): Promise<Enqueued<Result>[]>;
+  enqueueAll(tasks: Iterable<TaskCall>, options?: GuardOptions): Promise<Enqueued[]>;
+  async enqueueAll(tasks: Iterable<TaskCall>, options: Partial<FamilyOptions<unknown>> = {}): Promise<Enqueued | Enqueued[]> {
+    const { then, afterFailures } = checkOptions(options, ["then", "afterFailures", "guard", "signal"]);
+    if (then !== undefined) return enqueueFamily(this.#runtime, tasks, { ...options, then });
+    if (afterFailures) throw invalid("afterFailures is for the parent, so it needs the option then");
+    return enqueueAll(this.#runtime, tasks, options);
   }
 
   pool(name: string): Pool {

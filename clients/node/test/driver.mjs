@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { codecs, ConclaveError, connect, defineJob, DoNotRetry, Lost, NotAcquired, RetryAfter, Service } from "conclave-client";
+import { callFamily, familyBelow, handleFamily } from "./driver-families.mjs";
 import { callValue, handleValues } from "./driver-values.mjs";
 
 const HOUR_MS = 3_600_000;
@@ -210,6 +211,21 @@ const commands = {
     } catch (error) {
       tell("value", name, { error: String(error) });
     }
+  },
+
+  work_family({ name, only }) {
+    const stopping = new AbortController();
+    const ended = handleFamily(client, name, only).run({ signal: stopping.signal });
+    return untilReturned(name, { ended, drain: async () => stopping.abort() });
+  },
+
+  async call_family(command) {
+    await callFamily(client, command);
+    tell("enqueued", command.name, { result: "ENQUEUED" });
+  },
+
+  async call_job({ name, job, task, delay_ms: delayMs }) {
+    tell("enqueued", name, { result: (await familyBelow(name)[job].enqueue(client, {}, { name: task, delayMs })).status });
   },
 
   async create_schedule({ name, expression, queue, value = "", replace, ...more }) {

@@ -6,6 +6,7 @@ import asyncio
 import collections
 import contextlib
 import dataclasses
+import functools
 import inspect
 import json
 import logging
@@ -14,6 +15,7 @@ import sys
 import threading
 import time
 
+import driver_families
 import driver_values
 
 import conclave
@@ -406,6 +408,28 @@ class Commands:
             except (TypeError, ValueError, conclave.Error) as error:
                 tell("value", name, error=str(error))
 
+    @contextlib.asynccontextmanager
+    async def service_of_family(self, prefix):
+        service = self.new_service(at_once=1)
+        async with entered(service.client):
+            yield service, (driver_families.add_jobs if USES_THREADS else driver_families.add_async_jobs)(service, prefix)
+
+    async def work_family(self, name, _, only=None):
+        async with self.service_of_family(name) as (service, jobs), entered(service.started(only=only and [jobs[each] for each in only])):
+            await until(lambda: self.is_draining or self.is_closing or not service.is_healthy)
+        tell("returned", name)
+
+    async def call_family(self, name, _, numbers=(), task=None, after_failures=False):
+        async with self.service_of_family(name) as (_, jobs):
+            parent = jobs["total"].options(name=task).task(task) if task else None
+            await result_of(self.client.enqueue_all([jobs["square"].task(n) for n in numbers], then=parent, after_failures=after_failures))
+        tell("enqueued", name, result="ENQUEUED")
+
+    async def call_job(self, name, _, job, task, delay_ms=0):
+        async with self.service_of_family(name) as (_, jobs):
+            await result_of(jobs[job].options(name=task, delay=delay_ms / 1000).enqueue())
+        tell("enqueued", name, result="ENQUEUED")
+
     async def create_schedule(self, name, _, late_max_ms=0, start_within_ms=0, **settings):
         settings["start_within"] = start_within_ms / 1000
         tell("schedule", name, is_new=await result_of(self.client.create_schedule(name, late_max=late_max_ms / 1000, **settings)))
@@ -469,7 +493,7 @@ def read_lines(loop, lines):
 async def main(endpoints, _, timeout_ms):
     library, options = conclave if USES_THREADS else conclave.aio, {"ttl": TTL, "timeout": int(timeout_ms) / 1000}
     client = library.connect(endpoints, **options)
-    commands, lines = Commands(client, lambda: library.Service(endpoints, **options)), asyncio.Queue()
+    commands, lines = Commands(client, functools.partial(library.Service, endpoints, **options)), asyncio.Queue()
     threading.Thread(target=read_lines, args=[asyncio.get_running_loop(), lines], daemon=True).start()
     async with asyncio.TaskGroup() as tasks:
         while line := await lines.get():

@@ -1,7 +1,6 @@
 """Options, TLS, logins, and servers that are absent or answer nonsense."""
 import asyncio
 import contextlib
-import datetime
 import pickle
 import random
 import socket
@@ -45,8 +44,8 @@ def test_bad_options_are_named(options, cause):
         conclave.connect(**options)
 
 
-@pytest.mark.parametrize("time", ["10", datetime.timedelta(seconds=10)])
-def test_a_time_that_is_no_number_is_named(client, time):
+def test_a_time_that_is_no_number_is_named(client):
+    time = "10"
     with client.lock("held") as held:
         calls = {"ttl": lambda: conclave.connect(ttl=time), "timeout": lambda: conclave.connect(timeout=time),
                  "wait": client.lock("a", wait=time).__enter__, "lock_delay": client.lock("a", lock_delay=time).__enter__,

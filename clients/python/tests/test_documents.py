@@ -17,7 +17,7 @@ import conclave.aio
 pytestmark = pytest.mark.parametrize("site", ["plain", "secured"], indirect=True)
 
 # tests/manual runs those that are files, test_results.py the one for traces, and test_testing.py the last two.
-_, _, _, _, COUNTER, OVERVIEW, TASKS, KEYS, PREFIXES, ASYNCIO, _, _ = python_blocks("docs/clients/python.md")
+_, _, _, _, _, COUNTER, OVERVIEW, TASKS, KEYS, PREFIXES, ASYNCIO, _, _ = python_blocks("docs/clients/python.md")
 CONNECT, LOCK, ELECTION, GROUP, POOL, QUEUE = OVERVIEW.split("\n\n")
 
 

@@ -69,7 +69,7 @@ def test_the_options_of_an_enqueue(service, client):
     task = client.describe_task("q", "n")
     assert (task.state, task.headers) == ("LATER", {"tenant": "acme"}) and 86000 < task.due_in < 86500
     assert client.describe_task("q", job.options(at=tomorrow.replace(year=2000, day=1)).enqueue([]).name).state == "WAITING"
-    for options in ({"at": datetime.datetime.now()}, {"at": tomorrow, "delay": 1}, {"at": tomorrow + datetime.timedelta(days=30)}):
+    for options in ({"at": datetime.datetime.now()}, {"at": tomorrow, "delay": 1}, {"at": tomorrow + datetime.timedelta(days=400)}):
         with raises(conclave.Rejected, "INVALID_OPTIONS"):
             job.options(**options).enqueue([])
     for arguments, message in (((), "missing a required argument: 'lines'"), (([Line("1")],), r"'lines\[0\].count' must be an int")):

@@ -115,6 +115,10 @@ class NewProject(unittest.TestCase):
             check_mailer([self.project / "mailer"], servers.endpoints)
             self.check_test("var Invoice", "func TestInvoice")
             self.assertEqual(self.shell("go run .", self.project, CONCLAVE_ENDPOINTS=servers.endpoints), "total 42\n")
+            (self.project / "main_test.go").unlink()
+            (self.project / "main.go").write_text(self.program_with("Finish.EnqueueAfter"))
+            self.assertEqual(self.shell("go run .", self.project, CONCLAVE_ENDPOINTS=servers.endpoints),
+                             "good.csv has the sum 42\nbad.csv has failed\n")
         self.check_test("func newService", "func TestShop")
 
     def test_it_takes_the_module_from_a_branch_and_each_from_its_tag(self) -> None:

@@ -185,13 +185,16 @@ class Outside(suite.Clustered, unittest.TestCase):
             (project / path).write_text(source)
         return project
 
-    def test_the_first_job_and_a_trace_through_a_retry(self):
-        project = self.project({"pom.xml": pom(block("xml", "conclave-jackson") + OPEN_TELEMETRY), **programs("Invoices", "Checkout"),
+    def test_the_first_job_a_family_and_a_trace_through_a_retry(self):
+        project = self.project({"pom.xml": pom(block("xml", "conclave-jackson") + OPEN_TELEMETRY),
+                                **programs("Invoices", "Checkout", "Imports"),
                                 "src/main/java/Tracing.java": block("java", "record Tracing"), "src/main/java/Traced.java": TRACED})
         self.run_in(project, "mvn", "--batch-mode", "compile", "dependency:copy-dependencies", "-DincludeScope=runtime")
         java = ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{project}/target/classes:{project}/target/dependency/*"]
         with Child([*java, "Invoices"], env=os.environ | {"CONCLAVE_ENDPOINTS": self.cluster.endpoints}):
             self.assertEqual(self.run_in(project, *java, "Checkout"), "19.90\n")
+        self.assertEqual(self.run_in(project, *java, "Imports", "1", "2", "3"), "6\n")
+        self.assertRegex(self.run_in(project, *java, "Imports", "1", "x", "3"), r"^march.csv has failed: .*:0000001 .*import/parse")
         self.assertEqual(self.run_in(project, *java, "Traced").split(), ["true", "true"])
 
     def test_the_spring_boot_service_fails_its_probe_and_is_tested_in_two_classes(self):

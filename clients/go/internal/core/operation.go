@@ -103,7 +103,7 @@ func (r Request) GivesBack() bool {
 }
 
 func (r Request) enqueues() bool {
-	return r.Kind == "enqueue" || r.Kind == "enqueue_many"
+	return r.Kind == "enqueue" || r.Kind == "enqueue_many" || r.Kind == "enqueue_after"
 }
 
 func (op *Operation) isRetriedAfter(reason string) bool {

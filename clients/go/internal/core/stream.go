@@ -57,6 +57,10 @@ func (o *Operations) onStreamedAnswer(op *Operation, response *wire.SessionRespo
 // ForStream returns the request as the stream takes it.
 func (r Request) ForStream(session int64) wire.SessionRequest {
 	message := wire.SessionRequest{Session: wire.Int(session), Sequence: wire.Uint(r.Sequence), Again: r.followsDoubt}
-	message.Set(r.Body)
+	if r.Kind == "enqueue_after" {
+		message.EnqueueAfter = r.Body.(*wire.EnqueueMany) // Its type does not tell it from enqueue_many.
+	} else {
+		message.Set(r.Body)
+	}
 	return message
 }

@@ -27,6 +27,11 @@ import (
 
 type command struct {
 	Do, Name, Value, Member, Worker, Task, How string
+	Job                                        string
+	Only                                       []string
+	Numbers                                    []int64
+	AfterFailures                              bool  `json:"after_failures"`
+	DelayMs                                    int64 `json:"delay_ms"`
 	Times, Many, Together                      int
 	Shared, Prefix                             bool
 	After                                      int64
@@ -64,6 +69,7 @@ var (
 	commands = map[string]func(context.Context, command) error{"lock": lock, "elect": elect, "leader": leader, "join": join,
 		"watch": watch, "serve": serve, "work": work, "enqueue": enqueue, "put": put,
 		"outcome": outcome, "work_add": workAdd, "call_add": callAdd, "work_values": workValues, "call_value": callValue,
+		"work_family": workFamily, "call_family": callFamily, "call_job": callJob,
 		"get_prefix": getPrefix, "delete_prefix": deletePrefix, "watch_keys": watchKeys, "observe": observe,
 		"create_schedule": createSchedule, "describe_schedule": describeSchedule, "delete_schedule": deleteSchedule,
 		"list_schedules": listSchedules, "pause_schedule": pauseSchedule, "resume_schedule": resumeSchedule, "run_schedule": runSchedule}

@@ -356,7 +356,7 @@ type NewTask struct {
 	Payload []byte   `json:"payload,omitempty"`
 	DelayMs Uint     `json:"delay_ms,omitempty"`
 	Headers []Header `json:"headers,omitempty"`
-	After   After    `json:"after,omitempty"`
+	After   *After   `json:"after,omitempty"`
 }
 
 func (m *NewTask) Append(b []byte) []byte {
@@ -364,7 +364,7 @@ func (m *NewTask) Append(b []byte) []byte {
 	b = appendBytes(b, 2, m.Payload)
 	b = appendNumber(b, 3, m.DelayMs)
 	b = appendMessages(b, 4, m.Headers)
-	b = appendMessage(b, 5, &m.After)
+	b = appendOptionalMessage(b, 5, m.After)
 	return b
 }
 

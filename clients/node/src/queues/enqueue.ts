@@ -1,13 +1,15 @@
 import { randomInt, randomUUID } from "node:crypto";
 import { checkMs, checkName, checkOptions } from "../checks";
 import { guardOf } from "../claims/grant";
-import { invalid, messageOf, reasonOf, Rejected } from "../errors";
+import type { Tenure } from "../claims/tenure";
+import { invalid, messageOf, Rejected } from "../errors";
 import * as limits from "../generated/limits";
-import type { EnqueueMany, Header, KeyGuard, NewTask as WireTask } from "../generated/messages";
+import type { Awaited as WireAwaited, EnqueueMany, Header, KeyGuard, NewTask as WireTask } from "../generated/messages";
 import type { GuardOptions } from "../keys/txn";
 import { quoted } from "../log";
 import type { Runtime } from "../runtime";
 import { toBase64 } from "../wire/json";
+import { afterOf } from "./after";
 import type { Codec } from "./codecs";
 
 export type Headers = Record<string, string>;
@@ -17,31 +19,40 @@ export interface TaskOptions {
   name?: string;
   /** The beginning of a random name, such as "acme:" for a queue with a limit per key. */
   prefix?: string;
-  /** The task is not handed out before this has passed, up to 30 days. */
+  /** The task is not handed out before this has passed, up to 400 days. */
   delayMs?: number;
   /** The same as a time. */
   at?: Date;
   /** They follow the task through its retries and to the dead letters. Names and values together have at most 2 KiB. */
   headers?: Readonly<Headers>;
+  /**
+   * The task is blocked until up to 16 others have finished. Each is QUEUE/TASK, or QUEUE/PREFIX: with a final colon for all tasks whose
+   * names begin so. Their queues need `keepResultMs`. If one has died or was cancelled, the task dies too.
+   */
+  after?: readonly string[];
+  /** The task runs instead of dying with one that it awaits. */
+  afterFailures?: boolean;
 }
 
 export interface NewTask<Data> extends TaskOptions {
   data: Data;
 }
 
-export interface EnqueueManyOptions extends GuardOptions {
+export interface Uniqueness {
   /** Skips a task if the queue has one of that name. */
   ifAbsent?: boolean;
   /** Like `ifAbsent`, and also skips the name for this long after its task is done. */
   uniqueForMs?: number;
 }
 
+export interface EnqueueManyOptions extends Uniqueness, GuardOptions {}
+
 export interface EnqueueOptions extends TaskOptions, EnqueueManyOptions {}
 
 export type EnqueueStatus = "ENQUEUED" | "ALREADY_THERE" | "RECENTLY_DONE";
 
 /** @internal */
-export const TASK_OPTIONS = ["name", "prefix", "delayMs", "at", "headers"] as const;
+export const TASK_OPTIONS = ["name", "prefix", "delayMs", "at", "headers", "after", "afterFailures"] as const;
 /** @internal */
 export const CALL_OPTIONS = ["ifAbsent", "uniqueForMs", "guard", "signal"] as const;
 const NEW_TASK_FIELDS = ["data", ...TASK_OPTIONS] as const;
@@ -49,15 +60,18 @@ const NEW_TASK_FIELDS = ["data", ...TASK_OPTIONS] as const;
 const COUNTS = 2 ** 32;
 let nextCount = randomInt(COUNTS);
 
-/** Returns the first of so many counts. They never wrap around within a call, whose tasks start in the order of their names. */
-function takeCounts(number: number): number {
+/** @internal Returns the first of so many counts. They never wrap around within a call, whose tasks start in the order of their names. */
+export function takeCounts(number: number): number {
   const first = nextCount + number > COUNTS ? 0 : nextCount;
   nextCount = first + number;
   return first;
 }
 
-/** The count makes tasks neighbours among the servers' keys. The 72 random bits alone make the name unique, even on a copied machine. */
-function randomName(count: number): string {
+/**
+ * @internal The count makes tasks neighbours among the servers' keys. The 72 random bits alone make the name unique, even on a copied
+ * machine.
+ */
+export function randomName(count: number): string {
   const random = randomUUID();
   return count.toString(16).padStart(8, "0") + random.slice(0, 8) + random.slice(-10);
 }
@@ -71,21 +85,13 @@ export async function enqueue<Data>(
   options: EnqueueManyOptions,
 ): Promise<{ name: string; status: EnqueueStatus }[]> {
   const guard = guardOf(checkOptions(options, CALL_OPTIONS));
-  const uniqueForMs = checkMs("uniqueForMs", options.uniqueForMs, limits.TASK_DELAY_MAX_MS);
+  const uniqueness = uniquenessOf(options);
   const injected = injectedHeaders(runtime);
   const firstCount = takeCounts(tasks.length);
-  const listed = tasks.map((task, index): WireTask & { task: string; payload: string } => {
-    const { name, prefix = "", headers } = checkOptions(task, NEW_TASK_FIELDS);
-    if (name === undefined && (options.ifAbsent || uniqueForMs))
-      throw invalid("ifAbsent and uniqueForMs need the task's name, because a random one is always new");
-    if (name !== undefined && prefix) throw invalid("a prefix is for a random name, so a task has either a name or a prefix");
-    const payload = payloadOf(queue, codec, task.data);
-    return {
-      task: checkName(name ?? prefix + randomName(firstCount + index)),
-      payload,
-      delay_ms: delayOf(task),
-      headers: headersOf(runtime, injected, headers),
-    };
+  const listed = tasks.map((task, index) => {
+    checkNaming(checkOptions(task, NEW_TASK_FIELDS), options);
+    const name = task.name ?? (task.prefix ?? "") + randomName(firstCount + index);
+    return listTask(runtime, queue, name, payloadOf(queue, codec, task.data), task, injected);
   });
   const size = listed.reduce((sum, task) => sum + Buffer.byteLength(task.payload, "base64"), 0);
   if (listed.length > limits.TASKS_PER_ENQUEUE_MAX || size > limits.ENQUEUE_BYTES_MAX) {
@@ -96,36 +102,84 @@ export async function enqueue<Data>(
   }
   if (listed.length === 0) return [];
 
-  const body: EnqueueMany = {
-    queue,
-    tasks: listed,
-    if_absent: options.ifAbsent ? true : undefined,
-    unique_for_ms: uniqueForMs,
-    guards: guard && guardsOf(guard.terms),
+  const awaits = listed.some(task => task.after);
+  const isIndependent = !guard && !awaits && tasks.length === 1 && tasks[0]?.name === undefined;
+  return sendTasks(runtime, { queue, tasks: listed, ...uniqueness }, { guard, signal: options.signal, awaits, isIndependent });
+}
+
+/** @internal */
+export type ListedTask = WireTask & { task: string; payload: string };
+
+/** @internal */
+export function uniquenessOf({ ifAbsent, uniqueForMs }: Uniqueness): Pick<EnqueueMany, "if_absent" | "unique_for_ms"> {
+  return { if_absent: ifAbsent ? true : undefined, unique_for_ms: checkMs("uniqueForMs", uniqueForMs, limits.QUEUE_TIME_MAX_MS) };
+}
+
+/** @internal */
+export function checkNaming({ name, prefix }: TaskOptions, { ifAbsent, uniqueForMs }: Uniqueness): void {
+  if (name === undefined && (ifAbsent || uniqueForMs))
+    throw invalid("ifAbsent and uniqueForMs need the task's name, because a random one is always new");
+  if (name !== undefined && prefix) throw invalid("a prefix is for a random name, so a task has either a name or a prefix");
+}
+
+/** @internal The task awaits the children besides the names in its options. */
+export function listTask(
+  runtime: Runtime,
+  queue: string,
+  name: string,
+  payload: string,
+  options: TaskOptions,
+  injected?: Headers,
+  children?: WireAwaited[],
+): ListedTask {
+  return {
+    task: checkName(name),
+    payload,
+    delay_ms: delayOf(options),
+    headers: headersOf(runtime, injected, options.headers),
+    after: afterOf(`${queue}/${name}`, options, children),
   };
-  const isIndependent = !guard && tasks.length === 1 && tasks[0]?.name === undefined;
+}
+
+/** @internal With `awaits`, it uses the operation that older servers refuse. */
+export async function sendTasks(
+  runtime: Runtime,
+  part: Omit<EnqueueMany, "tasks"> & { tasks: ListedTask[] },
+  { guard, signal, awaits, isIndependent }: { guard?: Tenure; signal?: AbortSignal; awaits: boolean; isIndependent?: boolean },
+): Promise<{ name: string; status: EnqueueStatus }[]> {
+  const body = { ...part, guards: guard && guardsOf(guard.terms) };
   try {
-    const { enqueued } = await runtime.perform({ kind: "enqueue_many", body, isIndependent }, options.signal);
-    return listed.map(({ task }, index) => ({ name: task, status: (enqueued?.results?.[index] ?? "ENQUEUED") as EnqueueStatus }));
+    const { enqueued } = await runtime.perform({ kind: awaits ? "enqueue_after" : "enqueue_many", body, isIndependent }, signal);
+    return part.tasks.map(({ task }, index) => ({ name: task, status: (enqueued?.results?.[index] ?? "ENQUEUED") as EnqueueStatus }));
   } catch (error) {
-    throw guard && error instanceof Rejected && reasonOf(error) === "GUARD_FAILED" ? guard.refusal() : error;
+    if (!(error instanceof Rejected)) throw error;
+    // Such a server has skipped the operation that it does not know.
+    if (awaits && error.message.endsWith("the request is empty"))
+      throw new Rejected("NOT_YET", "the server is too old for tasks that wait for others; upgrade all servers of the cluster");
+    throw guard && error.reason === "GUARD_FAILED" ? guard.refusal() : error;
   }
 }
 
 /** @internal */
 export function payloadOf<Data>(queue: string, codec: Codec<Data>, data: Data): string {
+  return encoding(queue, () => toBase64(codec.encode(data)));
+}
+
+/** @internal */
+export function encoding<T>(queue: string, encode: () => T): T {
   try {
-    return toBase64(codec.encode(data));
+    return encode();
   } catch (cause) {
     throw new Rejected("INVALID_REQUEST", `cannot encode a task for ${quoted(queue)}: ${messageOf(cause)}`, { cause });
   }
 }
 
-function delayOf({ delayMs, at }: TaskOptions): number | undefined {
+/** @internal */
+export function delayOf({ delayMs, at }: TaskOptions): number | undefined {
   if (at === undefined) return checkMs("delayMs", delayMs, limits.TASK_DELAY_MAX_MS);
   if (delayMs !== undefined) throw invalid("a task has either delayMs or a time to start at");
   const delay = Number(at) - Date.now();
-  if (!(delay <= limits.TASK_DELAY_MAX_MS)) throw invalid(`at must be a Date that is at most 30 days ahead, not ${String(at)}`);
+  if (!(delay <= limits.TASK_DELAY_MAX_MS)) throw invalid(`at must be a Date that is at most 400 days ahead, not ${String(at)}`);
   return Math.max(Math.ceil(delay), 0);
 }
 
@@ -137,8 +191,8 @@ function guardsOf({ key, token, taskKey }: { key: string; token: number; taskKey
   ];
 }
 
-/** Trouble with the hook never fails an enqueue. */
-function injectedHeaders(runtime: Runtime): Headers | undefined {
+/** @internal Trouble with the hook never fails an enqueue. */
+export function injectedHeaders(runtime: Runtime): Headers | undefined {
   if (!runtime.injectHeaders) return undefined;
   try {
     const headers = {};
@@ -163,7 +217,8 @@ function headersOf(runtime: Runtime, injected: Headers | undefined, own: Headers
   }
 }
 
-function listHeaders(headers: Headers): Header[] {
+/** @internal */
+export function listHeaders(headers: Headers): Header[] {
   let size = 0;
   const listed = Object.entries(headers).map(([name, value]) => {
     if (name === "" || typeof value !== "string")

@@ -2,7 +2,10 @@ import { checkMs, checkName } from "../checks";
 import { type Client, runtimeOf } from "../client";
 import { Rejected } from "../errors";
 import * as limits from "../generated/limits";
+import type { CallOptions } from "../runtime";
 import { fieldsOf } from "../wire/json";
+import type { AwaitedTask } from "./awaited";
+import { TaskCall, type TaskCallOptions } from "./call";
 import { type Codec, codecs, type Schema, type StandardSchema } from "./codecs";
 import type { EnqueueOptions } from "./enqueue";
 import { Queue } from "./queue";
@@ -10,12 +13,26 @@ import { queueFields, type QueueSettings } from "./settings";
 import type { Task } from "./task";
 import type { Enqueued } from "./task-handle";
 
-export interface JobOptions<Args> extends QueueSettings {
+export interface JobOptions<Args> extends Omit<QueueSettings, "onDead"> {
+  /**
+   * This job, or this queue, gets the arguments of each task that dies, also by a crash. That task has the headers `conclave-origin-queue`,
+   * `conclave-origin-task`, `conclave-attempts` and `conclave-error`. A service must handle that job too.
+   */
+  onDead?: JobTaking<NoInfer<Args>> | string;
   /** A worker checks each task's arguments with this, because types are gone at run time. */
   schema?: Schema<Args>;
   /** After this long a task's signal is aborted, and its attempt has failed. */
   runMaxMs?: number;
 }
+
+/** A job that can be called with these arguments. */
+export interface JobTaking<Args> {
+  readonly name: string;
+  readonly task: (args: Args) => TaskCall;
+}
+
+/** A job that needs no arguments can be called without them. */
+export type ArgsAnd<Args, Options> = object extends Args ? [args?: Args, options?: Options] : [args: Args, options?: Options];
 
 export type JobHandler<Args, Result> = (args: Args, task: Task<Args>) => Result | Promise<Result>;
 
@@ -29,18 +46,32 @@ export class Job<Args extends object, Result = unknown> {
 
   /** @internal */
   constructor(name: string, options: JobOptions<Args>) {
-    const { schema, runMaxMs, ...settings } = options;
+    const { schema, runMaxMs, onDead, ...others } = options;
+    const settings = onDead === undefined ? others : { ...others, onDead: onDead instanceof Job ? onDead.name : (onDead as string) };
     queueFields(settings);
     this.name = checkName(name);
     this.settings = settings;
-    this.runMaxMs = checkMs("runMaxMs", runMaxMs, limits.TASK_DELAY_MAX_MS);
+    this.runMaxMs = checkMs("runMaxMs", runMaxMs, limits.QUEUE_TIME_MAX_MS);
     this.#schema = schema;
   }
 
   /** Adds a task that calls the job with these arguments. It refuses arguments that JSON cannot carry. */
-  async enqueue(client: Client, args: Args, options?: EnqueueOptions): Promise<Enqueued<Result>> {
-    checkArguments(args);
-    return this.queue(client).enqueue(args, options);
+  async enqueue(client: Client, ...[args, options]: ArgsAnd<Args, EnqueueOptions>): Promise<Enqueued<Result>> {
+    return this.queue(client).enqueue(argumentsOf(args) as Args, options);
+  }
+
+  /** Returns the call of the job with these arguments, without enqueueing it. It makes the checks of `enqueue`, and needs no client. */
+  task(...[args, options = {}]: ArgsAnd<Args, TaskCallOptions>): TaskCall<Result> {
+    const given = argumentsOf(args);
+    return new TaskCall({ queue: this.name, codec: codecs.json, workersKeepResults: Boolean(this.settings.keepResultMs) }, given, options);
+  }
+
+  /**
+   * Yields the tasks of this job that the running task has waited for, and reads them in pages. The children of `enqueueAll` with one
+   * prefix come in the given order.
+   */
+  awaited(client: Client, task: Task, options?: CallOptions): AsyncGenerator<AwaitedTask<Result>, void> {
+    return this.queue(client).awaited(task, options);
   }
 
   /** Returns the job's queue, for its tasks by name, its schedules and its counts. */
@@ -60,17 +91,14 @@ export function defineJob(name: string, options: JobOptions<object> = {}): Job<o
   return new Job(name, options);
 }
 
-function checkArguments(args: unknown): void {
+function argumentsOf(args: unknown = {}): unknown {
   if (fieldsOf(args) !== args || Array.isArray(args))
     throw new Rejected("INVALID_REQUEST", "a job's arguments must be an object, so that each has a name");
+  return args;
 }
 
 /** @internal Decodes a job's arguments, and encodes its result. A schedule's runs have an empty value by default. */
 export const CODEC_OF_JOB_WORKERS: Codec = {
   encode: result => codecs.json.encode(result),
-  decode(bytes) {
-    const args = bytes.length === 0 ? {} : codecs.json.decode(bytes);
-    checkArguments(args);
-    return args;
-  },
+  decode: bytes => argumentsOf(codecs.json.decode(bytes)),
 };

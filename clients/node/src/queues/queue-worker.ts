@@ -12,6 +12,7 @@ import { Run } from "../work/runner";
 import { describeFailure, DoNotRetry, Postpone, RetryAfter } from "../work/verdicts";
 import { type Assignment, giveBack, nameOfThisProcess, type Outcome, type Report, Worker } from "../work/worker";
 import { type Codec, type Schema, UNENCODABLE, validate } from "./codecs";
+import { ResultWaits } from "./deadlock";
 import { headersFrom } from "./enqueue";
 import { Task, type TaskHandler } from "./task";
 
@@ -43,7 +44,7 @@ export function queueWorker(runtime: Runtime, queue: string, handling: Handling,
   const { thenQueues = [], runMaxMs } = checkOptions(options, ["atOnce", "thenQueues", "name", "runMaxMs", "rideOut", "signal"]);
   // A single name would be taken for a list of its letters.
   if (typeof thenQueues === "string") throw invalid("thenQueues must be a list of names, not a string");
-  const own = { ...handling, runMaxMs: checkMs("runMaxMs", runMaxMs, limits.TASK_DELAY_MAX_MS) };
+  const own = { ...handling, runMaxMs: checkMs("runMaxMs", runMaxMs, limits.QUEUE_TIME_MAX_MS) };
   return workerOfQueues(runtime, new Map([queue, ...thenQueues].map(name => [checkName(name), own])), options, false);
 }
 
@@ -59,6 +60,8 @@ export function workerOfQueues(runtime: Runtime, queues: Map<string, Handling>, 
 }
 
 class QueueWorker extends Worker {
+  readonly #waits: ResultWaits;
+
   constructor(
     runtime: Runtime,
     run: Run,
@@ -68,6 +71,12 @@ class QueueWorker extends Worker {
   ) {
     const activity = `work on ${consume.queues.length === 1 ? quoted(consume.queues[0]!) : `${consume.queues.length} queues`}`;
     super(runtime, run, { activity, capacity: consume.capacity, areTasks: true, ridesOut });
+    const holdsBack = (key: string) => [...this.assignments.values()].some(each => each.key === key && !each.tenure);
+    this.#waits = new ResultWaits({ slots: consume.capacity, consumes: queue => queues.has(queue), holdsBack });
+  }
+
+  override work(): Promise<void> {
+    return super.work().finally(() => this.#waits.close());
   }
 
   protected async register(session: Session): Promise<void> {
@@ -84,7 +93,8 @@ class QueueWorker extends Worker {
 
   protected callHandler({ source, item }: Assignment, tenure: Tenure, value: Buffer): unknown {
     const { codec, schema, handler } = this.queues.get(source)!;
-    const call = (data: unknown) => handler(new Task(tenure, source, data, (item.attempts ?? 0) + 1, headersFrom(item.headers)));
+    const call = (data: unknown) =>
+      this.#waits.run(handler, new Task(tenure, source, data, (item.attempts ?? 0) + 1, headersFrom(item.headers)));
     return schema ? validate(schema, codec.decode(value)).then(call) : call(codec.decode(value));
   }
 

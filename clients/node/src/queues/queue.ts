@@ -3,12 +3,14 @@ import { ConclaveError, errorOfKind, NotApplied } from "../errors";
 import type { CallOptions, Runtime } from "../runtime";
 import { type Int, numberOf } from "../wire/json";
 import { optionsAnd, type Runner } from "../work/runner";
+import { type AwaitedTask, awaitedBy } from "./awaited";
+import { TaskCall, type TaskCallOptions } from "./call";
 import { type Codec, codecs, type Schema } from "./codecs";
 import { CALL_OPTIONS, enqueue, type EnqueueManyOptions, type EnqueueOptions, type NewTask, payloadOf, TASK_OPTIONS } from "./enqueue";
 import { type Handling, queueWorker, type WorkOptions } from "./queue-worker";
-import { scheduleFields, type ScheduleOptions } from "./schedule";
+import { createSchedule, type ScheduleOptions } from "./schedule";
 import { queueFields, type QueueSettings, queueSettingsFrom } from "./settings";
-import type { TaskHandler } from "./task";
+import type { Task, TaskHandler } from "./task";
 import { describeTask, Enqueued, type Origin, type TaskAnswer, type TaskDescription, TaskHandle } from "./task-handle";
 
 const ENQUEUE_OPTIONS = [...TASK_OPTIONS, ...CALL_OPTIONS];
@@ -28,8 +30,10 @@ export interface QueueOptions<Data> {
 export interface QueueDescription {
   waiting: number;
   running: number;
-  /** The tasks that are delayed, or that wait for their next attempt. */
+  /** The tasks that are delayed or blocked, or that wait for their next attempt. */
   later: number;
+  /** Those of `later` that wait for other tasks. */
+  blocked: number;
   dead: number;
   workers: number;
   /** How long the oldest waiting task has waited. */
@@ -37,7 +41,7 @@ export interface QueueDescription {
   settings: QueueSettings;
 }
 
-interface QueueAnswer extends Partial<Record<"waiting" | "running" | "later" | "dead" | "workers" | "oldest_ms", Int>> {
+interface QueueAnswer extends Partial<Record<"waiting" | "running" | "later" | "blocked" | "dead" | "workers" | "oldest_ms", Int>> {
   existed?: boolean;
   settings?: Record<string, unknown>;
 }
@@ -69,6 +73,16 @@ export class Queue<Data = unknown, Result = unknown> {
     return added.map(({ name, status }) => new Enqueued(origin, name, status));
   }
 
+  /** Returns a task for `enqueueAll` without enqueueing it, as a job's `task` does. */
+  newTask(data: Data, options: TaskCallOptions = {}): TaskCall<Result> {
+    return new TaskCall(this.#origin, data, options);
+  }
+
+  /** Yields the tasks of this queue that the running task has waited for, as a job's `awaited` does. */
+  awaited(task: Task, options: CallOptions = {}): AsyncGenerator<AwaitedTask<Result>, void> {
+    return awaitedBy(this.#origin, task, signalOf(options));
+  }
+
   /** Calls the handler for each task. */
   work(handler: TaskHandler<Data, Result>): Runner;
   work(options: WorkOptions, handler: TaskHandler<Data, Result>): Runner;
@@ -88,18 +102,7 @@ export class Queue<Data = unknown, Result = unknown> {
    */
   async schedule(name: string, expression: string, data: Data, options: ScheduleOptions = {}): Promise<boolean> {
     const { runtime, codec } = this.#origin;
-    const { replace, signal, ...given } = options;
-    signalOf({ signal });
-    const fields = scheduleFields({
-      ...given,
-      timeZone: given.timeZone ?? "UTC",
-      lateMaxMs: given.lateMaxMs ?? 0,
-      startWithinMs: given.startWithinMs ?? 0,
-      allowOverlap: given.allowOverlap ?? false,
-    });
-    const settings = { ...fields, expression, queue: this.name, value: payloadOf(this.name, codec, data) };
-    return !(await runtime.call<QueueAnswer>("/v1/schedule/create", "idempotent", { name: checkName(name), settings, replace }, signal))
-      .existed;
+    return createSchedule(runtime, name, { expression, queue: this.name, value: payloadOf(this.name, codec, data) }, options);
   }
 
   /** Says whether the queue is new. It fails with `QUEUE_DIFFERS` if it has other settings. */
@@ -122,6 +125,7 @@ export class Queue<Data = unknown, Result = unknown> {
       waiting: numberOf(answer.waiting),
       running: numberOf(answer.running),
       later: numberOf(answer.later),
+      blocked: numberOf(answer.blocked),
       dead: numberOf(answer.dead),
       workers: numberOf(answer.workers),
       oldestMs: numberOf(answer.oldest_ms),

@@ -2,6 +2,7 @@ import { checkMs, checkName, checkOptions, signalOf } from "../checks";
 import * as limits from "../generated/limits";
 import type { CallOptions, Runtime } from "../runtime";
 import { bytesOf, type Int, numberOf } from "../wire/json";
+import { lineOf, type TaskCall } from "./call";
 
 export interface ScheduleSettings {
   /** A name such as "Europe/Berlin". UTC by default. */
@@ -72,6 +73,21 @@ export function scheduleFields(settings: ScheduleSettings): object {
   };
 }
 
+/** @internal Says whether the schedule is new. */
+export async function createSchedule(runtime: Runtime, name: string, line: object, options: ScheduleOptions): Promise<boolean> {
+  const { replace, signal, ...given } = options;
+  signalOf({ signal });
+  const fields = scheduleFields({
+    ...given,
+    timeZone: given.timeZone ?? "UTC",
+    lateMaxMs: given.lateMaxMs ?? 0,
+    startWithinMs: given.startWithinMs ?? 0,
+    allowOverlap: given.allowOverlap ?? false,
+  });
+  const request = { name: checkName(name), settings: { ...fields, ...line }, replace };
+  return !(await runtime.call<{ existed?: boolean }>("/v1/schedule/create", "idempotent", request, signal)).existed;
+}
+
 /** @internal */
 export function describeSchedule({
   name,
@@ -100,7 +116,7 @@ export function describeSchedule({
   };
 }
 
-/** A schedule, as a queue's method `schedule` or a service's `cron` has made it. Its calls fail with `NO_SCHEDULE` if there is none. */
+/** A schedule by its name. Its calls other than `create` fail with `NO_SCHEDULE` if there is none. */
 export class Schedule {
   readonly #runtime: Runtime;
   readonly name: string;
@@ -109,6 +125,11 @@ export class Schedule {
   constructor(runtime: Runtime, name: string) {
     this.#runtime = runtime;
     this.name = checkName(name);
+  }
+
+  /** Has the cluster make the call each time that the expression is due. The call can have no options. Says whether the schedule is new. */
+  async create(expression: string, call: TaskCall, options: ScheduleOptions = {}): Promise<boolean> {
+    return createSchedule(this.#runtime, this.name, lineOf(expression, call), options);
   }
 
   async describe(options: CallOptions = {}): Promise<ScheduleDescription> {

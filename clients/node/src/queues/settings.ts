@@ -1,4 +1,4 @@
-import { checkCount, checkMs, checkNumber, checkOptions } from "../checks";
+import { checkCount, checkMs, checkName, checkNumber, checkOptions } from "../checks";
 import { invalid } from "../errors";
 import * as limits from "../generated/limits";
 
@@ -21,11 +21,13 @@ export interface QueueSettings {
   keepResultMs?: number;
   /** Any put directly below the queue's name is a task. A new queue is closed by default. */
   open?: boolean;
+  /** Each task that dies is also copied into this queue. An empty name turns that off. */
+  onDead?: string;
 }
 
 type Check = (option: string, value: number) => unknown;
 
-const time: Check = (option, value) => checkMs(option, value, limits.TASK_DELAY_MAX_MS);
+const time: Check = (option, value) => checkMs(option, value, limits.QUEUE_TIME_MAX_MS);
 const count: Check = (option, value) => checkCount(option, value, 0, 2 ** 31 - 1);
 
 const CHECKS: Record<keyof QueueSettings, Check> = {
@@ -43,6 +45,7 @@ const CHECKS: Record<keyof QueueSettings, Check> = {
     if (typeof value !== "boolean") throw invalid(`${option} must be true or false, not a ${typeof value}`);
     return value;
   },
+  onDead: (_, value: unknown) => (value === "" ? value : checkName(value as string)),
 };
 const NAMES = Object.keys(CHECKS) as (keyof QueueSettings)[];
 
@@ -61,6 +64,6 @@ export function queueFields(settings: QueueSettings): Record<string, unknown> {
 /** @internal */
 export function queueSettingsFrom(fields: Record<string, unknown> = {}): QueueSettings {
   const given = NAMES.filter(name => fields[fieldOf(name)] !== undefined);
-  const valueOf = (field: unknown) => (typeof field === "boolean" ? field : Number(field));
-  return Object.fromEntries(given.map(name => [name, valueOf(fields[fieldOf(name)])]));
+  const valueOf = (name: string, field: unknown) => (typeof field === "boolean" || name === "onDead" ? field : Number(field));
+  return Object.fromEntries(given.map(name => [name, valueOf(name, fields[fieldOf(name)])]));
 }

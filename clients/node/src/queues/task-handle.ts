@@ -8,6 +8,7 @@ import { now } from "../time";
 import { sleep, withAnySignal } from "../waiting";
 import { bytesOf, type Int, numberOf } from "../wire/json";
 import { type Codec, UNENCODABLE } from "./codecs";
+import { beginResultWait, type ResultWait } from "./deadlock";
 import { type EnqueueStatus, type Headers, headersFrom } from "./enqueue";
 
 const OUTCOME_PATH = "/v1/queue/outcome";
@@ -30,6 +31,10 @@ export interface TaskDescription {
   /** This and the headers are empty in a listing. */
   stackTrace: string;
   headers: Headers;
+  /** The state is LATER because a task that it awaits is in its queue. */
+  blocked: boolean;
+  /** The names and prefixes that it awaits. `firstUnfinished` is QUEUE/TASK, or empty if the user may not see that queue. */
+  awaited: { name: string; unfinished: number; firstUnfinished: string }[];
 }
 
 export interface ResultOptions extends CallOptions {
@@ -50,13 +55,30 @@ export interface TaskAnswer {
   values_hidden?: boolean;
   result_state?: string;
   result?: string;
+  blocked?: boolean;
+  awaited?: { name: string; unfinished?: Int; first_unfinished?: string }[];
 }
 
 /** @internal */
 export function describeTask(answer: TaskAnswer): TaskDescription {
   const { task: name = "", state = "WAITING", worker = "", error = "", stack_trace: stackTrace = "" } = answer;
   const numbers = { attempts: numberOf(answer.attempts), dueInMs: numberOf(answer.due_in_ms) };
-  return { name, state, worker, error, ...numbers, stackTrace, headers: headersFrom(answer.headers) };
+  const awaited = (answer.awaited ?? []).map(each => ({
+    name: each.name,
+    unfinished: numberOf(each.unfinished),
+    firstUnfinished: each.first_unfinished ?? "",
+  }));
+  return {
+    name,
+    state,
+    worker,
+    error,
+    ...numbers,
+    stackTrace,
+    headers: headersFrom(answer.headers),
+    blocked: answer.blocked ?? false,
+    awaited,
+  };
 }
 
 /** @internal */
@@ -82,15 +104,21 @@ export class TaskHandle<Result = unknown> {
   /**
    * Waits until the task is done, through outages and failovers, and returns its result. The queue needs the setting `keepResultMs`. It
    * throws `TaskDead` if the last attempt has failed, and otherwise an error whose reason says why there is no result.
+   *
+   * In a handler, it fails with `RESULT_WAIT_DEADLOCK` once all slots of the worker have waited for 15 seconds for tasks that need one.
    */
   async result(options: ResultOptions = {}): Promise<Result> {
     const { waitMs = Infinity, signal } = checkOptions(options, ["waitMs", "signal"]);
     const deadline = now() + checkMs("waitMs", waitMs, Infinity);
     const { stopping } = this.#origin.runtime;
+    const watched = beginResultWait(this.#origin.queue, this.name);
     try {
-      return this.#resultOf(await withAnySignal([signal, stopping], either => this.#wait(deadline, either)));
+      const answer = await withAnySignal([signal, stopping], either => this.#wait(deadline, either, watched));
+      return resultOf(this.#origin, this.name, answer) as Result;
     } catch (error) {
       throw stopping.aborted && error instanceof NotApplied ? closedError() : error;
+    } finally {
+      watched?.end();
     }
   }
 
@@ -117,7 +145,7 @@ export class TaskHandle<Result = unknown> {
   }
 
   /** Returns the latest description when the task is finished or the time is up. */
-  async #wait(deadline: number, signal: AbortSignal): Promise<TaskAnswer> {
+  async #wait(deadline: number, signal: AbortSignal, watched?: ResultWait): Promise<TaskAnswer> {
     const { runtime, workersKeepResults } = this.#origin;
     const request = { ...this.#request(), workers_keep_results: workersKeepResults };
     for (;;) {
@@ -127,6 +155,7 @@ export class TaskHandle<Result = unknown> {
         while (latest) {
           const waitMs = Math.ceil(Math.min(ROUND_MS, deadline - now()));
           if (latest.state === "DONE" || latest.state === "DEAD" || waitMs <= 0) return latest;
+          watched?.check(latest.state);
           const body = JSON.stringify({ ...request, wait_ms: waitMs });
           latest = (await runtime.bridge.request("wait", { path: OUTCOME_PATH, body, waitMs }, signal)) as TaskAnswer | undefined;
           // A server that is short of room for waits answers at once.
@@ -136,40 +165,42 @@ export class TaskHandle<Result = unknown> {
       } catch (error) {
         const isPassing = error instanceof NotApplied || (error instanceof Rejected && !runtime.isPermanent(error));
         if (!isPassing || signal.aborted || now() >= deadline) throw error;
+        watched?.onOutage();
       }
       if (!(await sleep(RESTART_DELAY_MS, signal))) throw interruption(signal);
     }
   }
+}
 
-  #resultOf({ state = "WAITING", error = "", ...task }: TaskAnswer): Result {
-    const key = `${this.#origin.queue}/${this.name}`;
-    const doneBut = (reason: string, why: string) => new Rejected(reason, `the task ${quoted(key)} is done, but ${why}`);
-    if (state === "DEAD") throw new TaskDead(key, error, task.stack_trace ?? "");
-    if (state !== "DONE") {
-      throw new NotApplied(
-        "TASK_NOT_FINISHED",
-        `the task ${quoted(key)} is still ${state}${error && `, and its last attempt has failed: ${error}`}`,
-      );
-    }
-    if (task.result_state === "RESULT_TOO_LARGE") {
-      throw doneBut(
-        "RESULT_TOO_LARGE",
-        `its result had more than ${limits.TASK_RESULT_BYTES_MAX} bytes; store it elsewhere, and return its address`,
-      );
-    }
-    if (task.result_state === "RESULT_DROPPED")
-      throw doneBut("RESULT_DROPPED", "its result was dropped, because the cluster was out of room");
-    if (task.result_state !== "RESULT_KEPT")
-      throw doneBut("RESULTS_NOT_KEPT", "only its name is remembered; the queue needs the setting keepResultMs");
-    if (task.values_hidden) throw doneBut("PERMISSION_DENIED", "this user may not read its result");
-    const result = bytesOf(task.result);
-    if (result.toString("utf8", 0, UNENCODABLE.length) === UNENCODABLE)
-      throw doneBut("UNREADABLE", `has no result: ${result.toString("utf8", UNENCODABLE.length)}`);
-    try {
-      return this.#origin.codec.decode(result) as Result;
-    } catch (cause) {
-      throw doneBut("UNREADABLE", `its result cannot be decoded: ${messageOf(cause)}`);
-    }
+/** @internal */
+export function resultOf(origin: Origin, name: string, { state = "WAITING", error = "", ...task }: TaskAnswer): unknown {
+  const key = `${origin.queue}/${name}`;
+  const doneBut = (reason: string, why: string) => new Rejected(reason, `the task ${quoted(key)} is done, but ${why}`);
+  if (state === "DEAD") throw new TaskDead(key, error, task.stack_trace ?? "");
+  if (state !== "DONE") {
+    throw new NotApplied(
+      "TASK_NOT_FINISHED",
+      `the task ${quoted(key)} is still ${state}${error && `, and its last attempt has failed: ${error}`}`,
+    );
+  }
+  if (task.result_state === "RESULT_TOO_LARGE") {
+    throw doneBut(
+      "RESULT_TOO_LARGE",
+      `its result had more than ${limits.TASK_RESULT_BYTES_MAX} bytes; store it elsewhere, and return its address`,
+    );
+  }
+  if (task.result_state === "RESULT_DROPPED")
+    throw doneBut("RESULT_DROPPED", "its result was dropped, because the cluster was out of room");
+  if (task.result_state !== "RESULT_KEPT")
+    throw doneBut("RESULTS_NOT_KEPT", "only its name is remembered; the queue needs the setting keepResultMs");
+  if (task.values_hidden) throw doneBut("PERMISSION_DENIED", "this user may not read its result");
+  const result = bytesOf(task.result);
+  if (result.toString("utf8", 0, UNENCODABLE.length) === UNENCODABLE)
+    throw doneBut("UNREADABLE", `has no result: ${result.toString("utf8", UNENCODABLE.length)}`);
+  try {
+    return origin.codec.decode(result);
+  } catch (cause) {
+    throw doneBut("UNREADABLE", `its result cannot be decoded: ${messageOf(cause)}`);
   }
 }
 

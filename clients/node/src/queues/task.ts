@@ -3,6 +3,7 @@ import { Grant } from "../claims/grant";
 import { Tenure } from "../claims/tenure";
 import { interruption } from "../errors";
 import { onAbort } from "../waiting";
+import { type AwaitedOutcome, giveAwaited } from "./awaited";
 import type { Headers } from "./enqueue";
 
 /** A task runs on one worker at a time, until it is done. A test gets one from `makeTask`. */
@@ -40,6 +41,8 @@ export interface MakeTaskOptions {
   attempt?: number;
   token?: number;
   headers?: Headers;
+  /** What a job's or a queue's `awaited` yields for the task. */
+  awaited?: readonly AwaitedOutcome[];
   /** It tells the task to stop. */
   signal?: AbortSignal;
 }
@@ -52,12 +55,15 @@ export function makeTask<Data>(data: Data, options: MakeTaskOptions = {}): Task<
     attempt = 1,
     token = 1,
     headers = {},
+    awaited = [],
     signal,
-  } = checkOptions(options, ["queue", "name", "attempt", "token", "headers", "signal"]);
+  } = checkOptions(options, ["queue", "name", "attempt", "token", "headers", "awaited", "signal"]);
   const tenure = new Tenure({ name, token, key: "" });
   onAbort(signal, () => {
     const { reason, message } = interruption(signal!);
     tenure.stop(reason, message);
   });
-  return new Task(tenure, queue, data, attempt, headers);
+  const task = new Task(tenure, queue, data, attempt, headers);
+  giveAwaited(task, awaited);
+  return task;
 }

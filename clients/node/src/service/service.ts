@@ -1,11 +1,12 @@
 import { constants } from "node:os";
-import { checkCount, checkFunction, checkMs, checkName, checkOptions, signalOf } from "../checks";
+import { checkCount, checkMs, checkName, checkOptions, signalOf } from "../checks";
 import { Candidate, type ElectOptions } from "../claims/election";
 import type { Held } from "../claims/held";
 import { type Client, runtimeOf } from "../client";
 import { interruption, invalid, Rejected } from "../errors";
 import * as limits from "../generated/limits";
 import { quoted } from "../log";
+import { lineOf, type TaskCall } from "../queues/call";
 import { CODEC_OF_JOB_WORKERS, type Job, type JobHandler } from "../queues/job";
 import { Queue } from "../queues/queue";
 import { type Handling, queueWorker, workerOfQueues, type WorkOptions } from "../queues/queue-worker";
@@ -38,10 +39,15 @@ export type Work = { source: string } & ({ kind: "task"; grant: Task } | { kind:
 export interface ServiceOptions {
   /** The time for the whole stop, 25 seconds by default. Tasks may finish during four fifths of it, and are then told to stop. */
   graceMs?: number;
-  /** How many tasks all jobs run together, up to 1,000. 8 by default. */
+  /** How many tasks all jobs without their own `atOnce` run together, up to 1,000. 8 by default. */
   jobsAtOnce?: number;
   /** It is called in place of each handler, for traces or metrics. It must call `next`, and return what that returns. */
   around?: (work: Work, next: () => Promise<unknown>) => Promise<unknown>;
+}
+
+export interface HandleOptions {
+  /** The job gets a worker of its own with this many slots, up to 1,000, which `jobsAtOnce` does not count. */
+  atOnce?: number;
 }
 
 export interface ServiceWorkOptions extends Omit<WorkOptions, "signal"> {
@@ -102,13 +108,24 @@ export class Service implements AsyncDisposable {
     return this.isHealthy && this.#run?.awaited.size === 0;
   }
 
-  /** Registers a job's function. All jobs share one worker, and take turns. */
-  handle<Args extends object, Result>(job: Job<Args, Result>, handler: JobHandler<Args, NoInfer<Result>>): this {
-    checkFunction("the handler", handler);
+  /** Registers a job's function. The jobs without `atOnce` share one worker, and take turns. */
+  handle<Args extends object, Result>(job: Job<Args, Result>, handler: JobHandler<Args, NoInfer<Result>>, options?: HandleOptions): this;
+  handle<Args extends object, Result>(job: Job<Args, Result>, options: HandleOptions, handler: JobHandler<Args, NoInfer<Result>>): this;
+  handle(job: Job<object>, first: HandleOptions | JobHandler<object, unknown>, second?: HandleOptions | JobHandler<object, unknown>): this {
+    const [options, handler] = optionsAnd<HandleOptions, JobHandler<object, unknown>>(first, second as JobHandler<object, unknown>);
+    const { atOnce } = checkOptions(options, ["atOnce"]);
     this.#checkNew(`the queue ${quoted(job.name)}`, job.name);
-    if (this.#jobs.size === limits.QUEUES_IN_TURNS_MAX) throw invalid(`a service has at most ${limits.QUEUES_IN_TURNS_MAX} jobs`);
     const handling = this.#wrap(job.queue(this.#client).handling(task => handler(task.data, task)));
-    this.#jobs.set(job.name, { ...handling, codec: CODEC_OF_JOB_WORKERS, runMaxMs: job.runMaxMs, settings: job.settings });
+    const own = { ...handling, codec: CODEC_OF_JOB_WORKERS, runMaxMs: job.runMaxMs, settings: job.settings };
+    if (atOnce !== undefined) {
+      const start = workerOfQueues(this.#runtime, new Map([[job.name, own]]), { atOnce }, true);
+      this.#parts.set(`the queue ${quoted(job.name)}`, declarer =>
+        declarer.declareQueue(job.name, queueFields(job.settings)).then(() => start),
+      );
+      return this;
+    }
+    if (this.#jobs.size === limits.QUEUES_IN_TURNS_MAX) throw invalid(`a service has at most ${limits.QUEUES_IN_TURNS_MAX} jobs`);
+    this.#jobs.set(job.name, own);
     this.#parts.set("the jobs", async declarer => {
       const [first, ...others] = [...this.#jobs].map(
         ([name, { settings }]) =>
@@ -148,12 +165,18 @@ export class Service implements AsyncDisposable {
   cron(name: string, expression: string, first: CronOptions | TaskHandler, second?: TaskHandler): this {
     const [{ timeZone, lateMaxMs, startWithinMs, allowOverlap, ...worker }, handler] = optionsAnd<CronOptions, TaskHandler>(first, second);
     const line = { ...scheduleFields({ timeZone, lateMaxMs, startWithinMs, allowOverlap }), expression, queue: name };
-    const candidate = new Candidate(this.#runtime, `${checkName(name)}.declarer`, {});
+    const part = this.#partOfSchedule(name, line);
     this.work(name, worker, handler);
-    this.#parts.set(`the schedule ${quoted(name)}`, async declarer => {
-      await declarer.createSchedule(name, line);
-      return () => candidate.run(term => declarer.keepSchedule(name, line, term));
-    });
+    this.#parts.set(`the schedule ${quoted(name)}`, part);
+    return this;
+  }
+
+  /** Declares a cron line as `cron` does, but its runs are the call, which any service may handle. The call can have no options. */
+  schedule(name: string, expression: string, call: TaskCall, settings: ScheduleSettings = {}): this {
+    this.#parts.set(
+      `the schedule ${quoted(name)}`,
+      this.#partOfSchedule(name, { ...scheduleFields(settings), ...lineOf(expression, call) }),
+    );
     return this;
   }
 
@@ -264,6 +287,15 @@ export class Service implements AsyncDisposable {
   #checkNew(subject: string, queue = ""): void {
     if (this.#run?.hasEnded === false) throw invalid(`the service is running, so it is too late to register ${subject}`);
     if (this.#parts.has(subject) || this.#jobs.has(queue)) throw invalid(`${subject} is registered twice`);
+  }
+
+  #partOfSchedule(name: string, line: object): Part {
+    const candidate = new Candidate(this.#runtime, `${checkName(name)}.declarer`, {});
+    this.#checkNew(`the schedule ${quoted(name)}`);
+    return async declarer => {
+      await declarer.createSchedule(name, line);
+      return () => candidate.run(term => declarer.keepSchedule(name, line, term));
+    };
   }
 
   #wrap(handling: Handling): Handling {

@@ -14,18 +14,18 @@ export class RetryAfter extends Verdict {
 
   constructor(delayMs: number, message = "the handler has asked for a later attempt", options?: ErrorOptions) {
     super(message, options);
-    this.delayMs = delayOf(delayMs);
+    this.delayMs = delayOf(delayMs, limits.QUEUE_TIME_MAX_MS);
   }
 }
 
-/** Has the task run again after a delay of up to 30 days. That costs no attempt, and is no failure. */
+/** Has the task run again after a delay of up to 400 days. That costs no attempt, and is no failure. */
 export class Postpone extends Verdict {
   override name = "Postpone";
   readonly delayMs: number;
 
   constructor(delayMs: number) {
     super("the task was postponed");
-    this.delayMs = delayOf(delayMs);
+    this.delayMs = delayOf(delayMs, limits.TASK_DELAY_MAX_MS);
   }
 }
 
@@ -39,10 +39,10 @@ export class DoNotRetry extends Verdict {
 }
 
 /** A delay is often computed from a date, which may have passed. */
-function delayOf(delayMs: number): number {
+function delayOf(delayMs: number, most: number): number {
   // Otherwise a missing delay would count as none, and a postponed task would run in a tight loop for ever.
   if (delayMs === undefined) throw invalid("the delay is missing; give it in milliseconds");
-  return Math.min(Math.max(checkMs("the delay", delayMs, Infinity, -Infinity), 0), limits.TASK_DELAY_MAX_MS);
+  return Math.min(Math.max(checkMs("the delay", delayMs, Infinity, -Infinity), 0), most);
 }
 
 /** @internal The short text has no stack, so that equal failures count as one error. It never throws. */

@@ -7,7 +7,7 @@ import json
 import numbers
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Literal, TypedDict, Unpack, cast
+from typing import Any, Literal, Protocol, TypedDict, Unpack, cast
 
 from . import _limits
 from ._cluster_pin import ClusterPin
@@ -16,7 +16,8 @@ from ._errors import Error, NotApplied, Rejected, Unknown
 from ._headers import headers_field
 from ._keys import Transaction
 from ._log import log
-from ._wire import Message, bytes_field, checked_count, checked_milliseconds, checked_name, int_field, seconds_field
+from ._new_tasks import NewTask
+from ._wire import Message, Seconds, bytes_field, checked_count, checked_milliseconds, checked_name, int_field, seconds_field
 
 SHARDS_PER_TRANSACTION = 100
 PAGE_SIZE = 1000
@@ -139,13 +140,13 @@ def _pool_of(pool: Message) -> PoolDescription:
                            int_field(pool, "weighted_items"))
 
 
-def _pool_settings(delay: float | None, rejoin: float | None) -> Message:
+def _pool_settings(delay: Seconds | None, rejoin: Seconds | None) -> Message:
     return {f"{name}_ms": checked_milliseconds(name, seconds, most)
             for name, seconds, most in (("delay", delay, _limits.POOL_DELAY_MAX), ("rejoin", rejoin, _limits.POOL_REJOIN_MAX))
             if seconds is not None}
 
 
-async def create_pool(engine: Engine, pool: str, *, shards: int = 0, delay: float = 0, rejoin: float = 0) -> bool:
+async def create_pool(engine: Engine, pool: str, *, shards: int = 0, delay: Seconds = 0, rejoin: Seconds = 0) -> bool:
     """Declares a pool, and returns whether it is new.
 
     - `shards` also creates that many numbered items, unless they exist. For example, 16 shards are the items 00 to 15, or 0 to 15 in a
@@ -187,7 +188,7 @@ async def _create_missing(engine: Engine, keys: list[str]) -> None:
             return
 
 
-async def update_pool(engine: Engine, pool: str, *, delay: float | None = None, rejoin: float | None = None) -> None:
+async def update_pool(engine: Engine, pool: str, *, delay: Seconds | None = None, rejoin: Seconds | None = None) -> None:
     """Changes the settings that are given."""
     await _set(engine, "pool/update", {"name": checked_name(pool), **_pool_settings(delay, rejoin)})
 
@@ -252,19 +253,51 @@ async def delete_pool(engine: Engine, pool: str) -> None:
 
 # ---- Queues ----
 
+class HasQueue(Protocol):
+    """A job."""
+
+    queue: str
+
+
 class QueueSettings(TypedDict, total=False):
     """The keyword arguments of create_queue() and update_queue(). Limits hold across all workers, and zero removes one."""
 
     attempts: int  #: The tenth failure makes a task dead, by default.
-    backoff: float  #: The delay after the first failure doubles with each further one. It is one second by default.
-    backoff_max: float  #: This is ten minutes by default.
+    backoff: Seconds  #: The delay after the first failure doubles with each further one. It is one second by default.
+    backoff_max: Seconds  #: This is ten minutes by default.
     running_max: int
     starts_per_second: float
     running_per_key_max: int  #: A task's key is the part of its name before the first colon.
+    unique_for: Seconds
+    paused: bool
+    keep_result: Seconds  #: A task that is done is remembered with its result for this long. By default it is not.
+    open: bool  #: Any put directly below the queue's name is a task. A new queue is closed by default.
+    on_dead: str | HasQueue  #: This queue or job gets a copy of each task that dies. An empty name turns that off.
+
+
+class StoredSettings(TypedDict, total=False):
+    """A queue's QueueSettings as the cluster reports them, with times in seconds."""
+
+    attempts: int
+    backoff: float
+    backoff_max: float
+    running_max: int
+    starts_per_second: float
+    running_per_key_max: int
     unique_for: float
     paused: bool
-    keep_result: float  #: A task that is done is remembered with its result for this long. By default it is not.
-    open: bool  #: Any put directly below the queue's name is a task. A new queue is closed by default.
+    keep_result: float
+    open: bool
+    on_dead: str
+
+
+@dataclass(frozen=True)
+class AwaitedState:
+    """A name or prefix that a task waits for."""
+
+    name: str
+    unfinished: int  #: how many of its tasks are still in their queue
+    first_unfinished: str  #: as QUEUE/TASK
 
 
 @dataclass(frozen=True)
@@ -287,6 +320,9 @@ class TaskDescription:
     stack_trace_dropped: bool = False  #: It was dropped to protect a quota or a write rate.
     result_state: ResultState = "NO_RESULT"
     result: bytes | None = None  #: This is None unless the state is RESULT_KEPT.
+    # queue_tasks() gives these too.
+    blocked: bool = False  #: The state is LATER because a task that it waits for is unfinished.
+    awaited: tuple[AwaitedState, ...] = ()
 
     def json(self) -> Any:
         """Returns the value, decoded from JSON. Raises ValueError if this description has no value."""
@@ -307,12 +343,13 @@ class QueueDescription:
     workers: int
     oldest: float  #: how long the oldest waiting task has waited
     longest: TaskDescription | None  #: the task that has been running longest
-    settings: QueueSettings  #: Those that were never set are absent.
+    settings: StoredSettings  #: Those that were never set are absent.
     set_aside: tuple[WorkerTrouble, ...] = ()  #: They have failed three times in a row, so they are the last choice.
     wait_reason: str = ""  #: why tasks wait although a worker has a free place, such as PAUSED or RATE
     wait_message: str = ""  #: the same, for people
     retrying: int = 0  #: those of `later` that wait because they have failed
     failing_for: float = 0  #: how long nearly all attempts have failed, if that is a minute or more
+    blocked: int = 0  #: those of `later` that wait for other tasks
 
 
 @dataclass(frozen=True)
@@ -334,12 +371,18 @@ class Purged:
 _TIME_SETTINGS = ("backoff", "backoff_max", "unique_for", "keep_result")
 
 
+def queue_of(option: str, job: str | HasQueue) -> str:
+    if not isinstance(queue := getattr(job, "queue", job), str) or isinstance(job, NewTask):
+        raise TypeError(f"{option} takes a job or a name, not {type(job).__name__}")
+    return checked_name(queue)
+
+
 def _wire_settings(settings: QueueSettings) -> Message:
     fields: Message = {}
     given: Message = dict(settings)
     for name, value in given.items():
         if name in _TIME_SETTINGS:
-            fields[f"{name}_ms"] = checked_milliseconds(name, value, _limits.TASK_DELAY_MAX)
+            fields[f"{name}_ms"] = checked_milliseconds(name, value, _limits.QUEUE_TIME_MAX)
         elif name == "attempts":
             fields[name] = checked_count(name, value, _limits.TASK_ATTEMPTS_MAX)
         elif name in ("running_max", "running_per_key_max"):
@@ -352,16 +395,18 @@ def _wire_settings(settings: QueueSettings) -> Message:
             if not isinstance(value, bool):
                 raise Rejected("INVALID_OPTIONS", f"{name} must be True or False, not {value!r}")
             fields[name] = value
+        elif name == "on_dead":
+            fields[name] = queue_of(name, value)
         else:
             raise TypeError(f"a queue has no setting {name!r}; it has {', '.join(QueueSettings.__annotations__)}")
     return fields
 
 
-def _settings_of(answer: Message) -> QueueSettings:
+def _settings_of(answer: Message) -> StoredSettings:
     fields = answer.get("settings", {})
     settings = {name: fields[name] for name in QueueSettings.__annotations__ if name in fields}
     settings |= {name: seconds_field(fields, f"{name}_ms") for name in _TIME_SETTINGS if f"{name}_ms" in fields}
-    return cast(QueueSettings, settings)
+    return cast(StoredSettings, settings)
 
 
 def _task_of(task: Message, has_value: bool = False) -> TaskDescription:
@@ -374,7 +419,9 @@ def _task_of(task: Message, has_value: bool = False) -> TaskDescription:
                            int_field(task, "attempts"), task.get("error", ""), seconds_field(task, "due_in_ms"),
                            int_field(task, "runs_among_max"), value if has_value else None, headers_field(task),
                            task.get("stack_trace", ""), task.get("stack_trace_dropped", False), result_state,
-                           bytes_field(task, "result") if has_result else None)
+                           bytes_field(task, "result") if has_result else None, task.get("blocked", False),
+                           tuple(AwaitedState(each["name"], int_field(each, "unfinished"), each.get("first_unfinished", ""))
+                                 for each in task.get("awaited", ())))
 
 
 def _queue_of(queue: Message) -> QueueDescription:
@@ -382,7 +429,7 @@ def _queue_of(queue: Message) -> QueueDescription:
                             int_field(queue, "dead"), int_field(queue, "workers"), seconds_field(queue, "oldest_ms"),
                             _task_of(queue["longest"]) if "longest" in queue else None, _settings_of(queue),
                             _troubles_of(queue, "set_aside"), queue.get("wait_reason", ""), queue.get("wait_message", ""),
-                            int_field(queue, "retrying"), seconds_field(queue, "failing_for_ms"))
+                            int_field(queue, "retrying"), seconds_field(queue, "failing_for_ms"), int_field(queue, "blocked"))
 
 
 async def _set_queue(engine: Engine, path: str, queue: str, settings: QueueSettings) -> Message:
@@ -397,7 +444,7 @@ async def create_queue(engine: Engine, queue: str, **settings: Unpack[QueueSetti
     return not (await _set_queue(engine, "queue/create", queue, settings)).get("existed")
 
 
-async def update_queue(engine: Engine, queue: str, **settings: Unpack[QueueSettings]) -> QueueSettings:
+async def update_queue(engine: Engine, queue: str, **settings: Unpack[QueueSettings]) -> StoredSettings:
     """Changes the settings that are given, and returns all of them. `paused=True` pauses the queue."""
     return _settings_of(await _set_queue(engine, "queue/update", queue, settings))
 

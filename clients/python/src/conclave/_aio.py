@@ -7,23 +7,29 @@ import math
 import os
 import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
 
 from . import _administration, _schedules
 from ._abandoned_threads import ThreadWatch
+from ._awaited import AwaitedPages, AwaitedTask
+from ._bulk import Bulk
 from ._cancellations import swallows_cancellation
 from ._claims import TERM_PAUSE, Candidacy, Claim, Leader, LockClaim, read_leader
 from ._closed_loops import closed_loops
+from ._deadlocks import current_slot
 from ._engine import Engine, EngineHandle, logging_errors
-from ._enqueue import Batch, Enqueued, NewTask
+from ._enqueue import Batch, Enqueued
 from ._errors import Error, Lost
 from ._following import Feed
 from ._grant import Grant
 from ._groups import GroupWatch, Registration, View
 from ._handles import AssignedItem, AssignedTask, Guard, check_finished, grant_of
+from ._jobs import JobTask
+from ._jobs_asyncio import JobHandle
 from ._keys import ByKey, Expected, KeyValue, Listing, Transaction, TxnResult, range_of_prefix, read_range
 from ._log import log
 from ._mailbox import call_soon
+from ._new_tasks import NewTask
 from ._options import Arguments, Endpoints, read_options
 from ._outcomes import INTERRUPTED, Outcome, outcome_of, returned_too_late
 from ._periods import PeriodicEnqueuer, PeriodRecord, checked_period_ms
@@ -31,7 +37,7 @@ from ._replies import Reply
 from ._results import ResultWait
 from ._runtime import io_loop, now, submit
 from ._watches import Change, ElectionWatch, KeyWatch
-from ._wire import Key, Value, checked_seconds, encode
+from ._wire import Key, Seconds, Value, checked_seconds, encode
 from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_workers
 
 P = ParamSpec("P")
@@ -56,10 +62,10 @@ class Held(Guard):
         if objection := self._objection():
             raise objection
 
-    async def wait(self, seconds: float | None = None) -> bool:
+    async def wait(self, seconds: Seconds | None = None) -> bool:
         return await self._wait(seconds, lambda: False)
 
-    async def _wait(self, seconds: float | None, is_over: Callable[[], bool]) -> bool:
+    async def _wait(self, seconds: Seconds | None, is_over: Callable[[], bool]) -> bool:
         grant, until = self._grant, math.inf if seconds is None else now() + checked_seconds("the time to wait", seconds)
         changed = asyncio.Event()
         with _listening(grant, changed.set):
@@ -84,7 +90,7 @@ class Item(AssignedItem, Held):
     When it must move, it becomes false, and its function is cancelled half a TTL later.
     """
 
-    async def wait_for_change(self, seconds: float | None = None) -> bool:
+    async def wait_for_change(self, seconds: Seconds | None = None) -> bool:
         return await self._wait(seconds, self._has_new_value) and self._take_new_value()
 
 
@@ -137,7 +143,7 @@ class Client:
     """A client that any number of tasks and event loops can share.
 
     The arguments are those of connect(). Its methods take async functions, and their blocks are entered with `async with`. Work that
-    must stop is cancelled. All times are in seconds.
+    must stop is cancelled. A time is a number of seconds or a timedelta.
     """
 
     def __init__(self, endpoints: Endpoints = None, **options: Unpack[Arguments]) -> None:
@@ -150,7 +156,7 @@ class Client:
         await self.close()
 
     @contextlib.asynccontextmanager
-    async def lock(self, name: str, wait: float | None = None, *, shared: bool = False, at_once: int = 1, lock_delay: float = 0,
+    async def lock(self, name: str, wait: Seconds | None = None, *, shared: bool = False, at_once: int = 1, lock_delay: Seconds = 0,
                    note: str = "", ride_out: bool = False) -> AsyncIterator[Held]:
         """With asyncio, the block is cancelled if the lock is lost, and then raises Lost.
 
@@ -168,8 +174,8 @@ class Client:
         if loss:
             raise loss
 
-    async def once_per(self, name: str, period: float, function: Callable[[Held], Awaitable[object]], *, wait: float | None = None,
-                       lock_delay: float = 0, note: str = "", ride_out: bool = False) -> bool:
+    async def once_per(self, name: str, period: Seconds, function: Callable[[Held], Awaitable[object]], *, wait: Seconds | None = None,
+                       lock_delay: Seconds = 0, note: str = "", ride_out: bool = False) -> bool:
         record = PeriodRecord(self._engine.get(), name, checked_period_ms(period))
         if await _run(record.is_done()):
             return False
@@ -242,7 +248,7 @@ class Client:
                                          capacity=capacity, weight=weight, ride_out=ride_out))
 
     async def work(self, queues: str | Sequence[str], function: Callable[[Task], Awaitable[object]], *, at_once: int = 1,
-                   name: str | None = None, ride_out: bool = False, run_max: float | None = None) -> None:
+                   name: str | None = None, ride_out: bool = False, run_max: Seconds | None = None) -> None:
         with logging_errors(f"work on {queues!r}"):
             await _run_worker(QueueWorker(self._engine.get(), queues, _in_tasks(function, Task), name=name, at_once=at_once,
                                           ride_out=ride_out, run_max=run_max))
@@ -250,24 +256,54 @@ class Client:
     async def _work_with(self, worker_of: Callable[[Engine, StartWork], Worker], function: Callable[[Task], Awaitable[object]]) -> None:
         await _run_worker(worker_of(self._engine.get(), _in_tasks(function, Task)))
 
-    async def enqueue(self, queue: str, value: Value, *, name: str | None = None, delay: float = 0, prefix: str = "",
-                      if_absent: bool = False, unique_for: float = 0, guard: Guard | None = None,
-                      headers: Mapping[str, str] | None = None) -> Enqueued:
-        task = NewTask(value, name=name, prefix=prefix, delay=delay, headers=headers)
+    async def enqueue(self, queue: str, value: Value, *, name: str | None = None, delay: Seconds = 0, prefix: str = "",
+                      if_absent: bool = False, unique_for: Seconds = 0, guard: Guard | None = None,
+                      headers: Mapping[str, str] | None = None, after: Sequence[str] = (), after_failures: bool = False) -> Enqueued:
+        task = NewTask(value, name=name, prefix=prefix, delay=delay, headers=headers, after=after, after_failures=after_failures)
         return (await self.enqueue_many(queue, [task], if_absent=if_absent, unique_for=unique_for, guard=guard))[0]
 
-    async def enqueue_many(self, queue: str, tasks: Iterable[Value | NewTask], *, if_absent: bool = False, unique_for: float = 0,
+    async def enqueue_many(self, queue: str, tasks: Iterable[Value | NewTask], *, if_absent: bool = False, unique_for: Seconds = 0,
                            guard: Guard | None = None) -> list[Enqueued]:
         batch = Batch(queue, tasks, if_absent, unique_for, grant_of(guard), self._engine.options.header_hook)
         return await _run(batch.enqueue(self._engine.get()))
 
-    async def task_result(self, queue: str, task: str, timeout: float | None = None) -> bytes:
+    @overload
+    async def enqueue_all(  # type: ignore[overload-overlap]
+        self, tasks: Iterable[JobTask[T]], *, guard: Guard | None = None) -> list[JobHandle[T]]: ...
+    @overload
+    async def enqueue_all(self, tasks: Iterable[NewTask], *, guard: Guard | None = None) -> list[Enqueued]: ...
+    @overload
+    async def enqueue_all(  # type: ignore[overload-overlap]
+        self, tasks: Iterable[NewTask], *, then: JobTask[T], after_failures: bool = False, guard: Guard | None = None) -> JobHandle[T]: ...
+    @overload
+    async def enqueue_all(
+        self, tasks: Iterable[NewTask], *, then: NewTask, after_failures: bool = False, guard: Guard | None = None) -> Enqueued: ...
+
+    async def enqueue_all(self, tasks: Iterable[NewTask], *, then: NewTask | None = None, after_failures: bool = False,
+                          guard: Guard | None = None) -> object:
+        bulk = Bulk(tasks, then, after_failures, grant_of(guard), self._engine.options.header_hook)
+        handles = [JobHandle[Any](self, task._definition, name) if isinstance(task, JobTask) else name
+                   for task, name in await _run(bulk.enqueue(self._engine.get()))]
+        return handles if then is None else handles[0]
+
+    def awaited(self, task: Task, queue: str | None = None) -> AsyncIterator[AwaitedTask[bytes]]:
+        """With asyncio, use `async for`. Each result() needs no `await`."""
+        return self._awaited(AwaitedPages(task, queue, lambda _, result: result))
+
+    async def _awaited(self, pages: AwaitedPages[T]) -> AsyncIterator[AwaitedTask[T]]:
+        for each in pages.made:
+            yield each
+        while pages.has_more:
+            for each in await _run(pages.read(self._engine.get())):
+                yield each
+
+    async def task_result(self, queue: str, task: str, timeout: Seconds | None = None) -> bytes:
         return await self._result_of(ResultWait(queue, task, timeout))
 
     async def _result_of(self, wait: ResultWait) -> bytes:
         return wait.result_of(await _run(wait.ask(self._engine.get())))
 
-    async def every(self, period: float, queue: str, value: Value, *, name: str | None = None) -> None:
+    async def every(self, period: Seconds, queue: str | NewTask, value: Value | None = None, *, name: str | None = None) -> None:
         with logging_errors(f"enqueue a periodic task to {queue!r}"):
             await _run_worker(PeriodicEnqueuer(self._engine.get(), period, queue, value, name))
 
@@ -327,7 +363,7 @@ class Client:
     def watch_prefix(self, prefix: Key, *, after: int | None = None) -> contextlib.AbstractAsyncContextManager[AsyncIterator[Change]]:
         return _watching(KeyWatch(self._engine.get(), prefix, True, after))
 
-    def drain(self, *, keep: float = 0) -> None:
+    def drain(self, *, keep: Seconds = 0) -> None:
         """With asyncio, this is still an ordinary function, so you can pass it to add_signal_handler()."""
         drain_workers(self._engine.get(), keep)
 
@@ -434,6 +470,7 @@ def _in_tasks(function: Callable[[T], Awaitable[object]], wrap: Callable[[Work],
 
     async def run(work: Work) -> bool:
         """Returns whether the function was interrupted, although it has returned."""
+        current_slot.set(work.slot)
         try:
             call = _call(function, wrap(work), work.grant)
             # An item is given back however its function ends.

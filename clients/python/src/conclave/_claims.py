@@ -19,7 +19,7 @@ from ._replies import Reply, finished
 from ._runtime import io_loop, now, submit
 from ._session import Session
 from ._turns import Turn
-from ._wire import Message, Value, bytes_field, checked_count, checked_name, checked_seconds, encode, int_field, shorten
+from ._wire import Message, Seconds, Value, bytes_field, checked_count, checked_name, checked_seconds, encode, int_field, shorten
 
 ANY_NUMBER_OF_HOLDERS = 2**32 - 1
 # A client waits this long between terms, so that a function that returns at once does not flood the cluster.
@@ -129,11 +129,12 @@ async def _confirm(session: Session, claim: Operation, deadline: float) -> Ended
 
 
 class LockClaim(Claim):
-    def __init__(self, engine: Engine, caller: object, name: str, *, wait: float | None, shared: bool, at_once: int,
-                 lock_delay: float, note: str, ride_out: bool) -> None:
-        if wait is not None and (wait is True or not checked_seconds("wait", wait) >= 0):
+    def __init__(self, engine: Engine, caller: object, name: str, *, wait: Seconds | None, shared: bool, at_once: int,
+                 lock_delay: Seconds, note: str, ride_out: bool) -> None:
+        wait, lock_delay = None if wait is None else checked_seconds("wait", wait), checked_seconds("lock_delay", lock_delay)
+        if wait is not None and (wait is True or not wait >= 0):
             raise Rejected("INVALID_OPTIONS", f"wait is a number of seconds, or None to wait without a limit, not {wait}")
-        if not 0 <= checked_seconds("lock_delay", lock_delay) <= _limits.LOCK_DELAY_MAX:
+        if not 0 <= lock_delay <= _limits.LOCK_DELAY_MAX:
             raise Rejected("INVALID_OPTIONS", f"lock_delay is in seconds, from 0 to {_limits.LOCK_DELAY_MAX}, not {lock_delay}")
         if shared and at_once != 1:
             raise Rejected("INVALID_OPTIONS", "a lock is either shared or limited by at_once, not both")

@@ -13,7 +13,7 @@ from ._log import log
 from ._runtime import spawn
 from ._service_run import Run, subject
 from ._session import Session
-from ._wire import Message
+from ._wire import Message, Seconds
 
 # A copy of the previous release may start after this one, so a declaration is repeated at this interval of seconds.
 REPEAT_INTERVAL = 5.0
@@ -102,7 +102,7 @@ async def declare_queue(run: Run, queue: str, settings: QueueSettings) -> None:
     spawn(run.unless_stopped(declarer.repeat()))
 
 
-async def declare_pool(run: Run, pool: str, shards: int, delay: float | None, rejoin: float | None) -> None:
+async def declare_pool(run: Run, pool: str, shards: int, delay: Seconds | None, rejoin: Seconds | None) -> None:
     engine, what = run.declarer._engine.get(), subject("pool", pool)
     declarer = Declarer(engine, engine.session)
     if await declarer.declare("pool", pool, _pool_settings(delay, rejoin)):

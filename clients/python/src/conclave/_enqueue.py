@@ -3,8 +3,7 @@ import itertools
 import os
 import random
 import time
-from collections.abc import Iterable, Mapping
-from dataclasses import KW_ONLY, dataclass
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Literal, Self
 
 from ._engine import Engine
@@ -12,11 +11,12 @@ from ._errors import Lost, NotApplied, Rejected
 from ._grant import Grant
 from ._headers import HeaderHook, checked_headers, wire_headers
 from ._keys import refusal_by_guard
-from ._limits import ENQUEUE_BYTES_MAX, TASK_DELAY_MAX, TASKS_PER_ENQUEUE_MAX
+from ._limits import ENQUEUE_BYTES_MAX, TASKS_PER_ENQUEUE_MAX
+from ._new_tasks import NewTask, uniqueness_of, wire_task
 from ._operation import Operation
 from ._operations import Operations
 from ._runtime import now
-from ._wire import Message, Value, checked_milliseconds, checked_name, encode
+from ._wire import Message, Seconds, Value, checked_name
 
 Result = Literal["ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE"]
 
@@ -25,18 +25,6 @@ _random = random.Random()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_random.seed)
 _calls = itertools.count(_random.getrandbits(32))
-
-
-@dataclass(frozen=True)
-class NewTask:
-    """A task for enqueue_many(). Without a name, it gets `prefix` and random letters."""
-
-    value: Value
-    _: KW_ONLY
-    name: str | None = None
-    prefix: str = ""
-    delay: float = 0
-    headers: Mapping[str, str] | None = None
 
 
 class Enqueued(str):
@@ -58,37 +46,40 @@ class Enqueued(str):
 class Batch:
     """The constructor runs on the caller's thread, so that the caller's iterables and mistakes stay off the IO thread."""
 
-    def __init__(self, queue: str, tasks: Iterable[Value | NewTask], if_absent: bool, unique_for: float, guard: Grant | None,
-                 hook: HeaderHook | None = None) -> None:
+    def __init__(self, queue: str, tasks: Iterable[Value | NewTask], if_absent: bool, unique_for: Seconds, guard: Grant | None,
+                 hook: HeaderHook | None = None, children: Sequence[Message] | None = None) -> None:
+        """`children` is None unless the tasks belong to a family. For its parent, it has the entries that await the children."""
         if isinstance(tasks, str | bytes | Mapping):
             raise TypeError(f"expected a list of values or of NewTask, not one {type(tasks).__name__}")
         listed = [task if isinstance(task, NewTask) else NewTask(task) for task in tasks]
-        if (if_absent or unique_for) and any(task.name is None for task in listed):
-            raise Rejected("INVALID_OPTIONS", "if_absent and unique_for need the task's name, because a random name is always new")
-        if any(task.name is not None and task.prefix for task in listed):
-            raise Rejected("INVALID_OPTIONS", "prefix is for a random name, so a task has either a name or a prefix")
+        self._queue = checked_name(queue)
+        if stranger := next((task.queue for task in listed if task.queue not in (None, queue)), None):
+            raise Rejected("INVALID_OPTIONS", f"a task of {stranger!r} cannot go to {queue!r}; enqueue_all() takes several queues")
+        if children is None and any(task.after_failures and not task.after for task in listed):
+            raise Rejected("INVALID_OPTIONS", "after_failures needs `after`, which names the tasks to wait for")
+        uniqueness, *others = {uniqueness_of(task, if_absent, unique_for) for task in listed} or {(False, 0)}
+        if others:
+            raise Rejected("INVALID_OPTIONS", "the tasks of one atomic call share if_absent and unique_for; in enqueue_all() they need not")
         lap, count = divmod(next(_calls), 1 << 32)
         stem = _random_stem(count)
         # The tasks of one operation start in the order of their names.
         stems = [stem] if len(listed) == 1 else [f"{stem}{index:02x}" for index in range(len(listed))]
-        self._tasks: list[Message] = [{"task": checked_name(f"{task.prefix}{its_stem}" if task.name is None else task.name),
-                                       "payload": encode(task.value), "delay_ms": checked_milliseconds("delay", task.delay, TASK_DELAY_MAX)}
-                                      for task, its_stem in zip(listed, stems, strict=True)]
+        self._tasks = [wire_task(queue, task, its_stem, children) for task, its_stem in zip(listed, stems, strict=True)]
         size = sum(len(task["payload"].rstrip("=")) * 3 // 4 for task in self._tasks)
         if len(listed) > TASKS_PER_ENQUEUE_MAX or (len(listed) > 1 and size > ENQUEUE_BYTES_MAX):
             raise Rejected("INVALID_REQUEST", f"one call enqueues at most {TASKS_PER_ENQUEUE_MAX} tasks with 1 MiB of values, all or none, "
-                                              f"not {len(listed)} with {size:,} bytes")
-        self._queue = checked_name(queue)
+                                              f"not {len(listed)} with {size:,} bytes; enqueue_all() takes any number")
         self._guard = guard
-        options = {"if_absent": bool(if_absent), "unique_for_ms": checked_milliseconds("unique_for", unique_for, TASK_DELAY_MAX),
-                   "guards": _key_guards(guard) if guard else []}
+        options = {"if_absent": uniqueness[0], "unique_for_ms": uniqueness[1], "guards": _key_guards(guard) if guard else []}
         self._options = {name: value for name, value in options.items() if value}
         headers = [{} if task.headers is None else checked_headers(task.headers) for task in listed]
         for task, its_headers in zip(self._tasks, hook.added_to(headers) if hook else headers, strict=True):
             if its_headers:
                 task["headers"] = wire_headers(its_headers)
+        # An older server would ignore `after`, but refuses this operation. It must refuse a family's first child already.
+        self._kind = "enqueue_after" if children is not None or any("after" in task for task in self._tasks) else "enqueue_many"
         is_mergeable = len(listed) == 1 and listed[0].name is None and not guard and "headers" not in self._tasks[0]
-        self._series = (listed[0].prefix, lap) if is_mergeable else None
+        self._series = (listed[0].prefix, lap) if is_mergeable and self._kind == "enqueue_many" else None
 
     async def enqueue(self, engine: Engine) -> list[Enqueued]:
         if not self._tasks:
@@ -118,7 +109,11 @@ class Batch:
     def _submit(self, operations: Operations) -> Operation:
         if self._series:
             return operations.submit_mergeable({"queue": self._queue, **self._tasks[0]}, self._series)
-        return operations.submit("enqueue_many", {"queue": self._queue, "tasks": self._tasks, **self._options})
+        return operations.submit(self._kind, {"queue": self._queue, "tasks": self._tasks, **self._options})
+
+
+def random_name() -> str:
+    return _random_stem(next(_calls) % (1 << 32))
 
 
 def _random_stem(count: int) -> str:

@@ -6,16 +6,16 @@ from collections.abc import Iterator
 from . import _limits, _reasons
 from ._errors import Error, Unknown
 from ._stack_traces import stack_trace_of
-from ._wire import Message, checked_milliseconds, shorten
+from ._wire import Message, Seconds, checked_milliseconds, checked_seconds, shorten
 
 
 class RetryAfter(Exception):
-    """Raise this in a task's function to fail the attempt, and to choose the delay before the next one."""
+    """Raise this in a task's function to fail the attempt, and to choose the delay before the next one, of up to 30 days."""
 
-    def __init__(self, seconds: float, why: str = "") -> None:
+    def __init__(self, seconds: Seconds, why: str = "") -> None:
         super().__init__(seconds, why)
-        checked_milliseconds("the delay of RetryAfter", seconds, _limits.TASK_DELAY_MAX)
-        self.seconds = seconds
+        checked_milliseconds("the delay of RetryAfter", seconds, _limits.QUEUE_TIME_MAX)
+        self.seconds = checked_seconds("the delay of RetryAfter", seconds)
         self.why = why
 
     def __str__(self) -> str:
@@ -23,12 +23,12 @@ class RetryAfter(Exception):
 
 
 class Postpone(Exception):
-    """Raise this in a task's function to have the task run again after a delay. That is no failure, and costs no attempt."""
+    """Raise this in a task's function to have the task run again after a delay of up to 400 days. That costs no attempt."""
 
-    def __init__(self, seconds: float) -> None:
+    def __init__(self, seconds: Seconds) -> None:
         super().__init__(seconds)
         checked_milliseconds("the delay of Postpone", seconds, _limits.TASK_DELAY_MAX)
-        self.seconds = seconds
+        self.seconds = checked_seconds("the delay of Postpone", seconds)
 
 
 class DoNotRetry(Exception):
@@ -43,7 +43,7 @@ def report_of(failure: BaseException) -> Message:
     if not isinstance(failure, Postpone):
         report["stack_trace"] = stack_trace_of(described)
     if isinstance(failure, RetryAfter | Postpone):
-        report["retry_after_ms"] = checked_milliseconds("the delay of RetryAfter", failure.seconds, _limits.TASK_DELAY_MAX)
+        report["retry_after_ms"] = checked_milliseconds("the delay", failure.seconds, _limits.TASK_DELAY_MAX)
     elif isinstance(failure, DoNotRetry):
         report["do_not_retry"] = True
     elif any(_is_refusal(each) for each in _related(failure, with_context=False)):

@@ -64,6 +64,8 @@ class AssignedTask(Assigned):
         # The first attempt has the number 1.
         self.attempt = work.failed_attempts + 1
         self.headers = work.headers
+        # A unit test's task has the queue, name and outcome of each task that it has waited for.
+        self._made_awaited: list[tuple[str, str, bytes | Exception]] | None = None
 
     @property
     def result(self) -> bytes | None:

@@ -4,12 +4,11 @@ import contextvars
 import datetime
 import functools
 import inspect
-import time
 import typing
-from collections.abc import Callable, Iterator, Mapping
-from typing import Any, TypedDict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypedDict, TypeVar
 
-from . import _limits
 from ._enqueue import Enqueued
 from ._errors import Rejected
 from ._handles import AssignedTask, Guard, check_finished
@@ -17,6 +16,10 @@ from ._job_arrival import Named
 from ._job_json import Mismatch
 from ._job_values import Codec, codec_of, codec_of_arguments
 from ._log import log
+from ._new_tasks import NewTask, check_task, delay_of
+from ._wire import Seconds
+
+R_co = TypeVar("R_co", covariant=True)
 
 # A worker of any language stores this, followed by the cause, in place of a result that it cannot encode.
 _UNENCODABLE = "conclave: unencodable result: "
@@ -29,12 +32,14 @@ class JobOptions(TypedDict, total=False):
 
     name: str
     prefix: str
-    delay: float
-    at: datetime.datetime  #: The task starts no earlier. The time needs a zone, and may be up to 30 days ahead.
+    delay: Seconds
+    at: datetime.datetime  #: The task starts no earlier. The time needs a zone, and may be up to 400 days ahead.
     if_absent: bool
-    unique_for: float
+    unique_for: Seconds
     headers: Mapping[str, str]
     guard: Guard
+    after: Sequence[str]
+    after_failures: bool
 
 
 @contextlib.contextmanager
@@ -58,24 +63,8 @@ def task_of_job() -> AssignedTask:
 def checked_options(options: JobOptions) -> JobOptions:
     if unknown := options.keys() - JobOptions.__annotations__.keys():
         raise TypeError(f"options() has no argument {min(unknown)!r}; it takes {', '.join(JobOptions.__annotations__)}")
-    if (at := options.get("at")) is not None:
-        if not isinstance(at, datetime.datetime):
-            raise TypeError(f"at must be a datetime, not {type(at).__name__}")
-        if at.utcoffset() is None:
-            raise Rejected("INVALID_OPTIONS", "at needs a time zone; astimezone() adds that of this machine")
-        if options.get("delay"):
-            raise Rejected("INVALID_OPTIONS", "a task has either a delay or a time to start at")
+    delay_of(options.get("delay", 0), options.get("at"))
     return options
-
-
-def enqueue_options(options: JobOptions) -> dict[str, Any]:
-    """Returns the keyword arguments for a call of Client.enqueue() that is made now."""
-    arguments: dict[str, Any] = dict(options)
-    if at := arguments.pop("at", None):
-        arguments["delay"] = max(at.timestamp() - time.time(), 0)
-        if arguments["delay"] > _limits.TASK_DELAY_MAX:
-            raise Rejected("INVALID_OPTIONS", f"at may be up to 30 days ahead, and {at} is later")
-    return arguments
 
 
 class Definition:
@@ -104,6 +93,16 @@ class Definition:
         except Mismatch as mismatch:
             raise TypeError(f"cannot enqueue the job {self.queue!r}: {mismatch.describe('an argument')}") from None
 
+    def task_of(self, arguments: tuple[object, ...], named: dict[str, object], options: JobOptions) -> "JobTask[Any]":
+        fields: dict[str, Any] = {name: value for name, value in options.items() if name != "guard"}
+        return JobTask(self.value_of(arguments, named), queue=self.queue, _definition=self, **fields)
+
+    def check_takes_values_of(self, other: "Definition") -> None:
+        """Otherwise the mistake would show only when a task of the other job dies."""
+        for name, parameter in self._signature.parameters.items():
+            if parameter.default is parameter.empty and name not in other._signature.parameters:
+                raise TypeError(f"the job {self.queue!r} gets the arguments of {other.queue!r} as its on_dead, but that has no {name!r}")
+
     def call(self, task: AssignedTask) -> Any:
         try:
             # A schedule's runs have an empty value by default.
@@ -127,6 +126,12 @@ class Definition:
             if self.keeps_results:
                 log.error("Conclave: the task %r is done, but has no result: %s", task.key,
                           problem if isinstance(error, Mismatch) else repr(error))
+
+    def encoded_result(self, result: object) -> bytes:
+        try:
+            return self._result.to_bytes(result)
+        except Mismatch as mismatch:
+            raise TypeError(f"the job {self.queue!r} cannot return that: {mismatch.describe('the result')}") from None
 
     def result_from(self, name: str, result: bytes) -> Any:
         key = f"{self.queue}/{name}"
@@ -164,11 +169,28 @@ class Definition:
             raise TypeError(f"the result of the job {self.queue!r} cannot be encoded: {error}") from None
 
 
+@dataclass(frozen=True, kw_only=True)
+class JobTask(NewTask, Generic[R_co]):
+    """A call of a job, as Job.task() returns it. Two are equal if they have the same queue, arguments and options."""
+
+    value: bytes = field(kw_only=False)
+    queue: str = field()
+    _definition: Definition = field(compare=False, repr=False)
+
+
+def checked_call(task: JobTask[R_co], options: JobOptions) -> JobTask[R_co]:
+    if options.get("guard") is not None:
+        raise Rejected("INVALID_OPTIONS", "task() cannot keep a guard; pass it to enqueue_all() or txn()")
+    check_task(task.queue, task)
+    return task
+
+
 class BaseHandle:
     def __init__(self, definition: Definition, name: str) -> None:
         self._definition = definition
         self.queue = definition.queue
         self.name = str(name)
+        self.key = f"{self.queue}/{name}"
         # This is false if the enqueue was skipped because the name was taken, and for a handle that was made from a name.
         self.is_new = isinstance(name, Enqueued) and name.is_new
 

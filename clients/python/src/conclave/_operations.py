@@ -27,7 +27,7 @@ REFUSALS_IN_DOUBT = 5
 # Abandoning one of these operations would block others for as long as the session lives. They are retried after any
 # error, unless it shows that there is nothing to give back.
 GIVING_BACK = ("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "done_many", "failed", "postpone")
-ENQUEUES = ("enqueue", "enqueue_many")
+ENQUEUES = ("enqueue", "enqueue_many", "enqueue_after")
 # These neither claim nor give back, and so may be left in doubt. A worker's new capacity is part of giving back.
 DROPPABLE = (*ENQUEUES, "update")
 

@@ -13,7 +13,7 @@ from ._headers import HeaderHook, InjectHeaders
 from ._log import log
 from ._password_file import read_password
 from ._tls import TlsFiles, UnusableFiles
-from ._wire import checked_seconds
+from ._wire import Seconds, checked_seconds
 
 Path = str | os.PathLike[str]
 Endpoints = str | Sequence[str] | None
@@ -33,8 +33,8 @@ class Arguments(TypedDict, total=False):
     password_file: Path | None  # Each login reads it again, so the password can change while the client runs.
     cluster_id: str | None  # Only servers of this cluster are used. `conclave status` shows the id.
     learn_addresses: bool | None  # When all endpoints fail, the client tries the other members of their cluster.
-    ttl: float  # Others get this client's locks this many seconds after it was last heard of.
-    timeout: float  # A call that waits for no other client gives up after this many seconds.
+    ttl: Seconds  # Others get this client's locks this many seconds after it was last heard of.
+    timeout: Seconds  # A call that waits for no other client gives up after this many seconds.
     inject_headers: InjectHeaders | None  # Each enqueue calls it with a dict, to which it adds headers for the tasks.
 
 

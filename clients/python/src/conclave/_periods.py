@@ -12,9 +12,10 @@ from ._engine import Engine, Retries
 from ._errors import Error, Lost, NotApplied, Rejected, Unknown
 from ._grant import Grant
 from ._keys import Transaction, TxnResult
+from ._new_tasks import NewTask, queue_and_value
 from ._operations import RETRY_DELAY
 from ._runtime import spawn
-from ._wire import Value, as_bytes, checked_name, checked_seconds
+from ._wire import Seconds, Value, as_bytes, checked_name, checked_seconds
 
 # A caller whose clock is a little behind can see the record of the next period. That is not worth an error.
 CLOCK_SKEW_MAX_MS = 1000
@@ -26,8 +27,9 @@ def wall_clock_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def checked_period_ms(period: float) -> int:
-    if not 0.1 <= checked_seconds("period", period) <= 366 * 24 * 3600:
+def checked_period_ms(period: Seconds) -> int:
+    period = checked_seconds("period", period)
+    if not 0.1 <= period <= 366 * 24 * 3600:
         raise Rejected("INVALID_OPTIONS", f"period is in seconds, from 0.1 to 366 days, not {period}")
     return round(period * 1000)
 
@@ -94,7 +96,8 @@ class PeriodRecord:
 class PeriodicEnqueuer:
     """Enqueues a task once in each period."""
 
-    def __init__(self, engine: Engine, period: float, queue: str, value: Value, name: str | None) -> None:
+    def __init__(self, engine: Engine, period: Seconds, queue: str | NewTask, value: Value | None, name: str | None) -> None:
+        queue, value = queue_and_value(queue, value)
         self._engine = engine
         self._period_ms = checked_period_ms(period)
         self._queue = checked_name(queue)

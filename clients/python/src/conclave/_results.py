@@ -5,11 +5,12 @@ import math
 
 from . import _limits
 from ._administration import TaskDescription, _task_of
+from ._deadlocks import slot_that_needs
 from ._engine import RESTART_DELAY, Engine
 from ._errors import NotApplied, Rejected, TaskDead
 from ._http import NoAnswer
 from ._runtime import now
-from ._wire import Message, checked_name, checked_seconds
+from ._wire import Message, Seconds, checked_name, checked_seconds
 
 # A server holds a wait until the end of the present round of this many seconds. All waits that are left then begin the next round
 # together, in a few batches, which frees the other connections for new callers.
@@ -25,9 +26,10 @@ _PATH = "/v1/queue/outcome"
 class ResultWait:
     """ask() runs on the IO thread, and the other methods on the caller's."""
 
-    def __init__(self, queue: str, task: str, timeout: float | None, workers_keep_results: bool = False) -> None:
+    def __init__(self, queue: str, task: str, timeout: Seconds | None, workers_keep_results: bool = False) -> None:
         self._request: Message = {"queue": checked_name(queue), "task": checked_name(task), "workers_keep_results": workers_keep_results}
         self._key = f"{queue}/{task}"
+        self._slot = slot_that_needs(queue)
         self._seconds = math.inf if timeout is None else checked_seconds("timeout", timeout)
         if not self._seconds >= 0:
             raise Rejected("INVALID_OPTIONS", f"timeout is in seconds, from 0, or None for no limit, not {timeout}")
@@ -47,14 +49,13 @@ class ResultWait:
             return task.result
         if task.result_state == "RESULT_KEPT":
             raise Rejected("PERMISSION_DENIED", f"the task {self._key!r} is done, but this user may not read its result")
-        if task.result_state == "RESULT_TOO_LARGE":
-            raise Rejected("RESULT_TOO_LARGE", f"the task {self._key!r} is done, but its result had more than "
-                                               f"{_limits.TASK_RESULT_BYTES_MAX:,} bytes; store it elsewhere, and return its address")
-        if task.result_state == "RESULT_DROPPED":
-            raise Rejected("RESULT_DROPPED",
-                           f"the task {self._key!r} is done, but its result was dropped, because the cluster was out of room")
-        raise Rejected("RESULTS_NOT_KEPT", f"the task {self._key!r} is done, but only its name is remembered; "
-                                           "the queue's setting keep_result says how long a result is kept")
+        raise lost_result_error(self._key, task.result_state) or Rejected(
+            "RESULTS_NOT_KEPT", f"the task {self._key!r} is done, but only its name is remembered; "
+                                "the queue's setting keep_result says how long a result is kept")
+
+    def _observe(self, task: Message | None) -> None:
+        if self._slot:
+            self._slot.watch.observe(self, self._slot, self._request["queue"], task)
 
     async def _ask_now(self, engine: Engine) -> Message:
         engine.check_open()
@@ -66,6 +67,8 @@ class ResultWait:
                 return await self._wait(engine, deadline)
         except TimeoutError:
             raise engine.cluster.outage_error() from None
+        finally:
+            self._observe(None)
 
     async def _wait(self, engine: Engine, deadline: float) -> Message:
         """Only the ordinary calls judge a server and choose the next one, so a wait that a server holds never counts as its silence."""
@@ -75,10 +78,12 @@ class ResultWait:
             except (NotApplied, Rejected) as error:
                 if now() >= deadline or not (isinstance(error, NotApplied) or engine.cluster.waits_out(error)):
                     raise
+                self._observe(None)
                 await asyncio.sleep(RESTART_DELAY)
                 continue
             if _is_finished(task) or now() >= deadline:
                 return task
+            self._observe(task)
             if finished := await self._wait_at_server(engine, deadline):
                 return finished
 
@@ -96,8 +101,18 @@ class ResultWait:
                         break
                     if _is_finished(task):
                         return task
+                    self._observe(task)
                     await asyncio.sleep(ends_at + ROUND_GAP - now())
         return None
+
+
+def lost_result_error(key: str, result_state: str) -> Rejected | None:
+    if result_state == "RESULT_TOO_LARGE":
+        return Rejected("RESULT_TOO_LARGE", f"the task {key!r} is done, but its result had more than "
+                                            f"{_limits.TASK_RESULT_BYTES_MAX:,} bytes; store it elsewhere, and return its address")
+    if result_state == "RESULT_DROPPED":
+        return Rejected("RESULT_DROPPED", f"the task {key!r} is done, but its result was dropped, because the cluster was out of room")
+    return None
 
 
 def _is_finished(task: Message) -> bool:

@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from . import _limits
 from ._administration import _call, _list, _set
 from ._engine import Engine
-from ._wire import Message, Value, bytes_field, checked_milliseconds, checked_name, encode, int_field, seconds_field
+from ._new_tasks import NewTask, queue_and_value
+from ._wire import Message, Seconds, Value, bytes_field, checked_milliseconds, checked_name, encode, int_field, seconds_field
 
 
 @dataclass(frozen=True)
@@ -42,14 +43,17 @@ def _schedule_of(schedule: Message) -> ScheduleDescription:
                                seconds_field(settings, "start_within_ms"), schedule.get("last_run", {}).get("state"))
 
 
-async def create_schedule(engine: Engine, name: str, expression: str, queue: str, value: Value = b"", *,
-                          time_zone: str | datetime.tzinfo = "UTC", late_max: float | None = None, allow_overlap: bool = False,
-                          replace: bool = False, start_within: float | None = None) -> bool:
+async def create_schedule(engine: Engine, name: str, expression: str, queue: str | NewTask, value: Value | None = None, *,
+                          time_zone: str | datetime.tzinfo = "UTC", late_max: Seconds | None = None, allow_overlap: bool = False,
+                          replace: bool = False, start_within: Seconds | None = None) -> bool:
     """Has the cluster put a task each time that the cron expression is due. Returns whether the schedule is new.
+
+    A job's call, as from Job.task(), can stand for `queue` and `value`.
 
     Raises Rejected (SCHEDULE_DIFFERS) if it exists with other settings, unless `replace` is true. A run that no worker has started
     `start_within` seconds after it was due is dropped.
     """
+    queue, value = queue_and_value(queue, b"" if value is None and isinstance(queue, str) else value)
     settings = {"expression": expression, "time_zone": str(time_zone), "queue": checked_name(queue), "value": encode(value),
                 "late_max_ms": checked_milliseconds("late_max", late_max or 0, _limits.LATE_MAX), "allow_overlap": bool(allow_overlap),
                 "start_within_ms": checked_milliseconds("start_within", start_within or 0, _limits.LATE_MAX)}

@@ -1,8 +1,8 @@
 """The service for asyncio."""
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, asynccontextmanager, suppress
 from typing import Any, ParamSpec, Self, TypeVar, Unpack
 
 from ._abandoned_threads import innermost_watch
@@ -13,8 +13,9 @@ from ._handles import check_finished
 from ._jobs import running
 from ._jobs_asyncio import Job
 from ._options import Arguments, Endpoints
-from ._service import GRACE, JOBS_AT_ONCE, TEST_START_TIMEOUT, BaseService, Function, judge_leader
+from ._service import GRACE, JOBS_AT_ONCE, TEST_START_TIMEOUT, BaseService, Function, Only, judge_leader
 from ._threads import SIGNAL_CHECK_INTERVAL
+from ._wire import Seconds
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -25,7 +26,7 @@ class Service(BaseService):
 
     client: Client
 
-    def __init__(self, endpoints: Endpoints = None, *, grace: float = GRACE, keep: float = 0, at_once: int = JOBS_AT_ONCE,
+    def __init__(self, endpoints: Endpoints = None, *, grace: Seconds = GRACE, keep: Seconds = 0, at_once: int = JOBS_AT_ONCE,
                  around: Callable[[Held], AbstractAsyncContextManager[object] | AbstractContextManager[object]] | None = None,
                  **options: Unpack[Arguments]) -> None:
         super().__init__(endpoints, grace, keep, around, at_once, options)
@@ -39,13 +40,13 @@ class Service(BaseService):
         await self.stop()
         self._raise_error()
 
-    def job(self, queue: str, *, run_max: float | None = None,
+    def job(self, queue: str, *, at_once: int | None = None, run_max: Seconds | None = None,
             **settings: Unpack[QueueSettings]) -> Callable[[Callable[P, Awaitable[R]]], Job[P, R]]:
-        define = self._job_definer(queue, run_max, settings)
+        define = self._job_definer(queue, at_once, run_max, settings)
         return lambda function: Job(self.client, define(function), {})
 
-    async def run(self) -> None:
-        with self._running_with_signals() as reply:
+    async def run(self, *, only: Only = None) -> None:
+        with self._running_with_signals(only) as reply:
             try:
                 ended = reply.on_this_loop()
                 while not ended.done():
@@ -54,13 +55,21 @@ class Service(BaseService):
                 await self.stop()
         self._raise_error()
 
-    async def start(self) -> None:
-        self._start(self._new_run(owns_process=False))
+    async def start(self, *, only: Only = None) -> None:
+        self._start(*self._new_run(only, owns_process=False))
         if EngineHandle.redirect:
             with suppress(Exception):
                 await self.wait_until_ready(TEST_START_TIMEOUT)
 
-    async def wait_until_ready(self, timeout: float | None = None) -> None:
+    @asynccontextmanager
+    async def started(self, *, only: Only = None) -> AsyncIterator[Self]:
+        await self.start(only=only)
+        try:
+            yield self
+        finally:
+            await self.__aexit__()
+
+    async def wait_until_ready(self, timeout: Seconds | None = None) -> None:
         for pause in self._pauses_until_ready(timeout):
             await asyncio.sleep(pause)
 

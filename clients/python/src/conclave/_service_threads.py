@@ -1,8 +1,8 @@
 """The service for threads."""
 import inspect
 import time
-from collections.abc import Awaitable, Callable
-from contextlib import AbstractContextManager, suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from typing import Any, ParamSpec, Self, TypeVar, Unpack
 
 from ._administration import QueueSettings
@@ -14,8 +14,9 @@ from ._jobs import running
 from ._jobs_threads import Job
 from ._options import Arguments, Endpoints
 from ._runtime import run_in_thread
-from ._service import GRACE, JOBS_AT_ONCE, TEST_START_TIMEOUT, BaseService, Function, judge_leader
+from ._service import GRACE, JOBS_AT_ONCE, TEST_START_TIMEOUT, BaseService, Function, Only, judge_leader
 from ._threads import SIGNAL_CHECK_INTERVAL, Client, Held, Task
+from ._wire import Seconds
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -26,7 +27,7 @@ class Service(BaseService):
 
     - `grace` is how many seconds the service may take to stop.
     - `keep` reserves its items during a restart, as for Client.drain().
-    - `at_once` is the number of tasks that run at the same time, for all jobs together.
+    - `at_once` is the number of tasks that run at the same time, for all jobs together that have no `at_once` of their own.
     - `around` is called with each task, item or term, and returns a context manager in which the function runs.
 
     The other arguments are those of connect(). `client` is for your own calls, and works whether or not the service is running.
@@ -35,7 +36,7 @@ class Service(BaseService):
 
     client: Client
 
-    def __init__(self, endpoints: Endpoints = None, *, grace: float = GRACE, keep: float = 0, at_once: int = JOBS_AT_ONCE,
+    def __init__(self, endpoints: Endpoints = None, *, grace: Seconds = GRACE, keep: Seconds = 0, at_once: int = JOBS_AT_ONCE,
                  around: Callable[[Held], AbstractContextManager[object]] | None = None, **options: Unpack[Arguments]) -> None:
         super().__init__(endpoints, grace, keep, around, at_once, options)
         self.client = Client(endpoints, **options)
@@ -48,20 +49,26 @@ class Service(BaseService):
         self.stop()
         self._raise_error()
 
-    def job(self, queue: str, *, run_max: float | None = None, **settings: Unpack[QueueSettings]) -> Callable[[Callable[P, R]], Job[P, R]]:
+    def job(self, queue: str, *, at_once: int | None = None, run_max: Seconds | None = None,
+            **settings: Unpack[QueueSettings]) -> Callable[[Callable[P, R]], Job[P, R]]:
         """Decorates a function whose calls can be enqueued. Its arguments and its result travel as JSON, by their annotations.
 
-        `run_max` is as for Client.work(), and the settings are those of Client.create_queue(). A result needs `keep_result`.
+        - `at_once` gives the job that many slots of its own in each process. By default it shares those of the service.
+        - `run_max` is as for Client.work().
+        - The settings are those of Client.create_queue(). A result needs `keep_result`. `on_dead` is a job that is called with the
+          arguments of each task that dies, and has the header conclave-error.
         """
-        define = self._job_definer(queue, run_max, settings)
+        define = self._job_definer(queue, at_once, run_max, settings)
         return lambda function: Job(self.client, define(function), {})
 
-    def run(self) -> None:
+    def run(self, *, only: Only = None) -> None:
         """Runs until SIGTERM, SIGINT or stop(), and raises the error if one has ended the service.
+
+        `only` restricts it to these jobs, and to the queues, pools, elections and schedules of these names.
 
         A second signal ends the process, and so does a stop that takes longer than the grace.
         """
-        with self._running_with_signals() as ended:
+        with self._running_with_signals(only) as ended:
             try:
                 while not ended.wait(SIGNAL_CHECK_INTERVAL) and self._run:
                     pass
@@ -69,16 +76,25 @@ class Service(BaseService):
                 self.stop()
         self._raise_error()
 
-    def start(self) -> None:
+    def start(self, *, only: Only = None) -> None:
         """Starts the service in the background, without waiting for the cluster. Unlike run(), it does not handle signals."""
-        self._start(self._new_run(owns_process=False))
+        self._start(*self._new_run(only, owns_process=False))
         at_exit(self.stop)
         # Only a test redirects clients, and its next line may use a queue, pool or schedule.
         if EngineHandle.redirect:
             with suppress(Exception):
                 self.wait_until_ready(TEST_START_TIMEOUT)
 
-    def wait_until_ready(self, timeout: float | None = None) -> None:
+    @contextmanager
+    def started(self, *, only: Only = None) -> Iterator[Self]:
+        """Is like `with service:`, and takes `only` as run() does."""
+        self.start(only=only)
+        try:
+            yield self
+        finally:
+            self.__exit__()
+
+    def wait_until_ready(self, timeout: Seconds | None = None) -> None:
         """Returns once `is_ready`. Raises NotApplied after `timeout` seconds, and the `error` or Rejected if the service has ended."""
         for pause in self._pauses_until_ready(timeout):
             time.sleep(pause)

@@ -11,20 +11,26 @@ import threading
 import time
 from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator, Mapping, Sequence
 from queue import Empty, SimpleQueue
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
 
 from . import _administration, _schedules
+from ._awaited import AwaitedPages, AwaitedTask
 from ._blocks import as_block
+from ._bulk import Bulk
 from ._claims import TERM_PAUSE, Candidacy, Leader, LockClaim, read_leader
+from ._deadlocks import current_slot
 from ._engine import Engine, EngineHandle, logging_errors
-from ._enqueue import Batch, Enqueued, NewTask
+from ._enqueue import Batch, Enqueued
 from ._errors import Error, Lost
 from ._following import Feed
 from ._forks import exit_child
 from ._grant import Grant
 from ._groups import GroupWatch, Registration, View
 from ._handles import AssignedItem, AssignedTask, Guard, check_finished, grant_of
+from ._jobs import JobTask
+from ._jobs_threads import JobHandle
 from ._keys import ByKey, Expected, KeyValue, Listing, Transaction, TxnResult, range_of_prefix, read_range
+from ._new_tasks import NewTask
 from ._options import Arguments, Endpoints, read_options
 from ._outcomes import Outcome, outcome_of
 from ._periods import PeriodicEnqueuer, PeriodRecord, checked_period_ms
@@ -32,7 +38,7 @@ from ._replies import Reply
 from ._results import ResultWait
 from ._runtime import io_loop, is_io_thread, now, submit
 from ._watches import Change, ElectionWatch, KeyWatch
-from ._wire import Key, Value, checked_seconds, encode
+from ._wire import Key, Seconds, Value, checked_seconds, encode
 from ._worker_threads import WorkerThreads
 from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_workers
 
@@ -57,7 +63,7 @@ class Held(Guard):
         if ending := self._wait(0):
             raise ending
 
-    def wait(self, seconds: float | None = None) -> bool:
+    def wait(self, seconds: Seconds | None = None) -> bool:
         """Sleeps for `seconds` and returns True, or returns False as soon as the work must stop. By default it waits until then."""
         return self._wait(math.inf if seconds is None else checked_seconds("the time to wait", seconds)) is None
 
@@ -81,7 +87,7 @@ class Held(Guard):
 class Item(AssignedItem, Held):
     """An item of a pool, with its `name`, `key`, `value` and fencing `token`. It becomes false when it must move or is lost."""
 
-    def wait_for_change(self, seconds: float | None = None) -> bool:
+    def wait_for_change(self, seconds: Seconds | None = None) -> bool:
         """Waits until the item's key is written again, and returns True. `value` then has the new value.
 
         Returns False after `seconds`, or as soon as the work must stop. With zero, it checks without waiting.
@@ -139,7 +145,7 @@ class Client:
     """A client that any number of threads can share. It survives outages, and a forked child can keep using it.
 
     The arguments are those of connect(). serve() and work() run each call of your function on a separate thread, and elect() and
-    once_per() run it on the calling thread. All times are in seconds.
+    once_per() run it on the calling thread. A time is a number of seconds or a timedelta.
     """
 
     def __init__(self, endpoints: Endpoints = None, **options: Unpack[Arguments]) -> None:
@@ -152,7 +158,7 @@ class Client:
         self.close()
 
     @as_block
-    def lock(self, name: str, wait: float | None = None, *, shared: bool = False, at_once: int = 1, lock_delay: float = 0,
+    def lock(self, name: str, wait: Seconds | None = None, *, shared: bool = False, at_once: int = 1, lock_delay: Seconds = 0,
              note: str = "", ride_out: bool = False) -> Generator[Held, None, None]:
         """Holds a lock for the duration of a `with` block, which gets a Held.
 
@@ -178,8 +184,8 @@ class Client:
         if loss:
             raise loss
 
-    def once_per(self, name: str, period: float, function: Callable[[Held], object], *, wait: float | None = None,
-                 lock_delay: float = 0, note: str = "", ride_out: bool = False) -> bool:
+    def once_per(self, name: str, period: Seconds, function: Callable[[Held], object], *, wait: Seconds | None = None,
+                 lock_delay: Seconds = 0, note: str = "", ride_out: bool = False) -> bool:
         """Calls `function` under the lock `name`, unless a call has succeeded in this period. Returns whether it was called.
 
         Periods last `period` seconds, and are counted from 1970 in UTC. A call has succeeded if it returns without having been told to
@@ -284,7 +290,7 @@ class Client:
                                    capacity=capacity, weight=weight, ride_out=ride_out))
 
     def work(self, queues: str | Sequence[str], function: Callable[[Task], object], *, at_once: int = 1,
-             name: str | None = None, ride_out: bool = False, run_max: float | None = None) -> None:
+             name: str | None = None, ride_out: bool = False, run_max: Seconds | None = None) -> None:
         """Works on a queue: calls `function` for each task, which is done if the function returns and is retried if it raises.
 
         It runs until drain() or close(). `queues` is one name, or several in order of priority.
@@ -302,9 +308,9 @@ class Client:
         with _in_threads(function, Task) as start:
             _run_worker(worker_of(self._engine.get(), start))
 
-    def enqueue(self, queue: str, value: Value, *, name: str | None = None, delay: float = 0, prefix: str = "",
-                if_absent: bool = False, unique_for: float = 0, guard: Guard | None = None,
-                headers: Mapping[str, str] | None = None) -> Enqueued:
+    def enqueue(self, queue: str, value: Value, *, name: str | None = None, delay: Seconds = 0, prefix: str = "",
+                if_absent: bool = False, unique_for: Seconds = 0, guard: Guard | None = None,
+                headers: Mapping[str, str] | None = None, after: Sequence[str] = (), after_failures: bool = False) -> Enqueued:
         """Adds a task to a queue, and returns its name.
 
         - `name` names the task. By default, the name is `prefix` followed by random letters.
@@ -313,31 +319,72 @@ class Client:
         - `unique_for` also skips it for that many seconds after a task of that name was done.
         - `guard` is a lock, term, item or task. Unless it is still held, nothing is added and Lost is raised.
         - `headers` travel with the task, and reach the worker as `task.headers`.
+        - `after` has up to 16 tasks to wait for, each as QUEUE/TASK, or as QUEUE/PREFIX: with a final colon. They must be enqueued already.
+        - `after_failures` lets the task run even if one of those is dead or cancelled. By default it then dies.
         """
-        task = NewTask(value, name=name, prefix=prefix, delay=delay, headers=headers)
+        task = NewTask(value, name=name, prefix=prefix, delay=delay, headers=headers, after=after, after_failures=after_failures)
         return self.enqueue_many(queue, [task], if_absent=if_absent, unique_for=unique_for, guard=guard)[0]
 
-    def enqueue_many(self, queue: str, tasks: Iterable[Value | NewTask], *, if_absent: bool = False, unique_for: float = 0,
+    def enqueue_many(self, queue: str, tasks: Iterable[Value | NewTask], *, if_absent: bool = False, unique_for: Seconds = 0,
                      guard: Guard | None = None) -> list[Enqueued]:
         """Adds up to 128 tasks atomically, and returns their names. Each is a value or a NewTask. The options are as for enqueue()."""
         batch = Batch(queue, tasks, if_absent, unique_for, grant_of(guard), self._engine.options.header_hook)
         return _run(batch.enqueue(self._engine.get()))
 
-    def task_result(self, queue: str, task: str, timeout: float | None = None) -> bytes:
+    @overload
+    def enqueue_all(  # type: ignore[overload-overlap]
+        self, tasks: Iterable[JobTask[T]], *, guard: Guard | None = None) -> list[JobHandle[T]]: ...
+    @overload
+    def enqueue_all(self, tasks: Iterable[NewTask], *, guard: Guard | None = None) -> list[Enqueued]: ...
+    @overload
+    def enqueue_all(  # type: ignore[overload-overlap]
+        self, tasks: Iterable[NewTask], *, then: JobTask[T], after_failures: bool = False, guard: Guard | None = None) -> JobHandle[T]: ...
+    @overload
+    def enqueue_all(
+        self, tasks: Iterable[NewTask], *, then: NewTask, after_failures: bool = False, guard: Guard | None = None) -> Enqueued: ...
+
+    def enqueue_all(self, tasks: Iterable[NewTask], *, then: NewTask | None = None, after_failures: bool = False,
+                    guard: Guard | None = None) -> object:
+        """Adds any number of tasks to any queues, and returns their handles. Each is from Job.task(), or a NewTask with a `queue`.
+
+        - `then` is their parent, which runs when they have all finished. The call then returns only its handle. The children's queues
+          need `keep_result`, and the children can have neither a name nor uniqueness.
+        - `after_failures` lets the parent run even if a child is dead or cancelled. By default the parent then dies.
+        - `guard` is as for enqueue().
+
+        It checks all tasks first, and then sends them in parts, and the parent last. So it is not atomic: an error says how many were
+        enqueued, and those run. For a plain NewTask, it returns the name in place of a handle.
+        """
+        bulk = Bulk(tasks, then, after_failures, grant_of(guard), self._engine.options.header_hook)
+        handles = [JobHandle[Any](self, task._definition, name) if isinstance(task, JobTask) else name
+                   for task, name in _run(bulk.enqueue(self._engine.get()))]
+        return handles if then is None else handles[0]
+
+    def awaited(self, task: Task, queue: str | None = None) -> Iterator[AwaitedTask[bytes]]:
+        """Yields the tasks that a running task has waited for, or only those of `queue`. It reads them in pages."""
+        return self._awaited(AwaitedPages(task, queue, lambda _, result: result))
+
+    def _awaited(self, pages: AwaitedPages[T]) -> Iterator[AwaitedTask[T]]:
+        yield from pages.made
+        while pages.has_more:
+            yield from _run(pages.read(self._engine.get()))
+
+    def task_result(self, queue: str, task: str, timeout: Seconds | None = None) -> bytes:
         """Waits for a task to finish, even through outages, and returns its result. The queue needs the setting `keep_result`.
 
         Without a `timeout` it waits indefinitely, and with zero it checks without waiting. Raises TaskDead, NotApplied
-        (TASK_NOT_FINISHED), or Rejected (NO_TASK, RESULTS_NOT_KEPT, RESULT_TOO_LARGE, RESULT_DROPPED).
+        (TASK_NOT_FINISHED), or Rejected (NO_TASK, RESULTS_NOT_KEPT, RESULT_TOO_LARGE, RESULT_DROPPED, RESULT_WAIT_DEADLOCK).
         """
         return self._result_of(ResultWait(queue, task, timeout))
 
     def _result_of(self, wait: ResultWait) -> bytes:
         return wait.result_of(_run(wait.ask(self._engine.get())))
 
-    def every(self, period: float, queue: str, value: Value, *, name: str | None = None) -> None:
+    def every(self, period: Seconds, queue: str | NewTask, value: Value | None = None, *, name: str | None = None) -> None:
         """Enqueues `value` exactly once in each period, however many processes call this. Returns after drain().
 
-        `name` identifies the schedule. By default it is derived from the period and the value.
+        `name` identifies the schedule. By default it is derived from the period and the value. A job's call, as from Job.task(), can
+        stand for `queue` and `value`.
         """
         with logging_errors(f"enqueue a periodic task to {queue!r}"):
             _run_worker(PeriodicEnqueuer(self._engine.get(), period, queue, value, name))
@@ -420,7 +467,7 @@ class Client:
         """Watches all keys that begin with `prefix`, in the same way as watch()."""
         yield from _watching(KeyWatch(self._engine.get(), prefix, True, after))
 
-    def drain(self, *, keep: float = 0) -> None:
+    def drain(self, *, keep: Seconds = 0) -> None:
         """Makes serve() hand over its items and work() finish its tasks, after which they return.
 
         It does not wait for that, and a signal handler may call it. For a restart, `keep` reserves the items for that many seconds for
@@ -507,6 +554,7 @@ def _in_threads(function: Callable[[T], object], wrap: Callable[[Work], T]) -> I
     _check_function(function)
 
     def run(work: Work) -> tuple[Outcome, bool]:
+        current_slot.set(work.slot)
         try:
             _call(function, wrap(work), work.grant)
         except BaseException as error:

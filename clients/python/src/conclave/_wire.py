@@ -1,5 +1,6 @@
 """Converts between Python's values and protobuf's JSON mapping."""
 import base64
+import datetime
 import json
 import math
 import numbers
@@ -14,6 +15,8 @@ Message = dict[str, Any]
 Key = str | bytes
 # Text is stored as UTF-8, and mappings and lists as JSON.
 Value = str | bytes | Mapping[str, Any] | list[Any]
+# A time is a number of seconds or a timedelta.
+Seconds = float | datetime.timedelta
 
 
 def encode(value: Value) -> str:
@@ -60,15 +63,18 @@ def checked_name(name: str) -> str:
     return name
 
 
-def checked_seconds(option: str, seconds: float) -> float:
-    """Names the option if a time is still text, as it is when it comes from a configuration file, or is a timedelta."""
+def checked_seconds(option: str, seconds: Seconds) -> float:
+    """Names the option if a time is still text, as it is when it comes from a configuration file."""
+    if isinstance(seconds, datetime.timedelta):
+        return seconds.total_seconds()
     if not isinstance(seconds, (int, float, numbers.Real)):
-        raise TypeError(f"{option} must be a number of seconds, not {seconds!r}")
+        raise TypeError(f"{option} must be a number of seconds or a timedelta, not {seconds!r}")
     return seconds
 
 
-def checked_milliseconds(option: str, seconds: float, most: float) -> int:
-    if isinstance(seconds, bool) or not 0 <= checked_seconds(option, seconds) <= most:
+def checked_milliseconds(option: str, seconds: Seconds, most: float) -> int:
+    seconds = checked_seconds(option, seconds)
+    if isinstance(seconds, bool) or not 0 <= seconds <= most:
         raise Rejected("INVALID_OPTIONS", f"{option} is in seconds, from 0 to {most:,}, not {seconds}")
     # Rounding first keeps 1.1 seconds from becoming 1,101 milliseconds.
     return math.ceil(round(seconds * 1000, 3))

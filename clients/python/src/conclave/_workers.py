@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from . import _limits
 from ._abandoned_threads import wait_for_threads
 from ._assignments import AssignmentId, Assignments
+from ._deadlocks import DeadlockWatch, Slot
 from ._engine import Engine, Retries
 from ._errors import Error, NotApplied, Rejected
 from ._failures import report_of
@@ -34,7 +35,18 @@ from ._replies import Reply
 from ._runtime import NoThread, Patience, io_loop, now, recoverables, spawn
 from ._session import Session
 from ._starvation import StarvationWatch
-from ._wire import Message, Value, bytes_field, checked_count, checked_milliseconds, checked_name, encode, int_field
+from ._wire import (
+    Message,
+    Seconds,
+    Value,
+    bytes_field,
+    checked_count,
+    checked_milliseconds,
+    checked_name,
+    checked_seconds,
+    encode,
+    int_field,
+)
 
 # A function that has exceeded its time limit gets this many seconds to end. Then the worker goes on without it.
 RUN_MAX_GRACE = 1.0
@@ -49,6 +61,7 @@ class Work:
     value: bytes
     failed_attempts: int
     headers: dict[str, str]
+    slot: Slot | None = None
 
     @property
     def key(self) -> str:
@@ -106,6 +119,7 @@ class Worker(abc.ABC):
         self._registrar: asyncio.Task[None] | None = None
         self._is_draining = False
         self._keep_ms = 0
+        self._deadlocks: DeadlockWatch | None = None
 
     @abc.abstractmethod
     async def _register(self, session: Session) -> None:
@@ -206,6 +220,15 @@ class Worker(abc.ABC):
                 assignments.on_returned(job.id, int_field(ended.answer, "revision"))
                 if ended.operation.kind == "failed" and not ended.answer.get("again") and not ended.answer.get("gone"):
                     log.error("Conclave: the task %r is dead after attempt %d", job.key, job.attempt)
+            elif ended.operation.kind == "postpone" and ended.reason == "INVALID_REQUEST":
+                # An older server refuses a delay of more than 30 days, and the task would stay with this worker for ever.
+                log.error("Conclave: the work on %r has failed, because it cannot be postponed: %s", job.key, ended.message)
+                send("failed", {"queue": job.id.source, "task": job.id.name, "token": job.id.token, "error": f"Postpone: {ended.message}"})
+
+        def send(kind: str, body: Message) -> asyncio.Future[Ended]:
+            reported = job.session.start(job.session.operations.submit(kind, body))
+            reported.add_done_callback(on_reported)
+            return reported
 
         try:
             # An item that was lost can come back with a new token while its old function is still stopping.
@@ -218,9 +241,7 @@ class Worker(abc.ABC):
                     self._slots.release()
             else:
                 report = self._give_back(job)
-            reported = job.session.start(job.session.operations.submit(*report))
-            reported.add_done_callback(on_reported)
-            await job.session.patience.wait_for(reported)
+            await job.session.patience.wait_for(send(*report))
         except Exception as error:
             # Nobody would report the job any more, and a session that lives on would keep it for ever.
             job.session.give_up()
@@ -243,7 +264,8 @@ class Worker(abc.ABC):
         grant = session.grants[job] = job.grant = self._grant_of(job)
         grant.new_value = job.new_value
         give_up_at = now() + self._time_limit_of(job)
-        started = self._start_work(Work(grant, job.id.source, value, int_field(job.item, "attempts"), headers_field(job.item)))
+        slot = Slot(self._deadlocks, grant, job.id.source, session.core.id) if self._deadlocks else None
+        started = self._start_work(Work(grant, job.id.source, value, int_field(job.item, "attempts"), headers_field(job.item), slot))
         try:
             outcome = await self._outcome_of(job, grant, started.on_this_loop())
         finally:
@@ -356,7 +378,7 @@ class PoolWorker(Worker):
 
 class QueueWorker(Worker):
     def __init__(self, engine: Engine, queues: str | Sequence[str], start_work: StartWork, *, name: str | None, at_once: int,
-                 ride_out: bool, run_max: float | Mapping[str, float | None] | None, take_turns: bool = False) -> None:
+                 ride_out: bool, run_max: Seconds | Mapping[str, float | None] | None, take_turns: bool = False) -> None:
         super().__init__(engine, "work on the jobs" if take_turns else f"work on {queues!r}", start_work, name,
                          checked_count("at_once", at_once, _limits.TASKS_PER_WORKER_MAX), ride_out)
         names = [checked_name(queue) for queue in ([queues] if isinstance(queues, str) else queues)]
@@ -369,6 +391,7 @@ class QueueWorker(Worker):
         # The outcome of a task that did not begin in that time. The worker takes no tasks until it is there.
         self._overdue: asyncio.Future[Outcome] | None = None
         self._prefetcher = Prefetcher(engine, self._consume)
+        self._deadlocks = DeadlockWatch(names, at_once)
         # The priority among several queues, or the order of a single function's tasks, would suffer.
         self._prefetches = (len(names) == 1 or take_turns) and at_once > 1
 
@@ -442,13 +465,13 @@ class QueueWorker(Worker):
         """The function may have put its task again itself, so it is not disturbed. Its guard fails from now on."""
 
 
-def checked_run_max(run_max: float | None) -> float | None:
-    if run_max is not None and not checked_milliseconds("run_max", run_max, _limits.TASK_DELAY_MAX):
+def checked_run_max(run_max: Seconds | None) -> float | None:
+    if run_max is not None and not checked_milliseconds("run_max", run_max, _limits.QUEUE_TIME_MAX):
         raise Rejected("INVALID_OPTIONS", "run_max must be above zero, or None for no limit")
-    return run_max
+    return None if run_max is None else checked_seconds("run_max", run_max)
 
 
-def drain_workers(engine: Engine, keep: float) -> None:
+def drain_workers(engine: Engine, keep: Seconds) -> None:
     """Any thread may call this."""
     def drain() -> None:
         engine.is_draining = True

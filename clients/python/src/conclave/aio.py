@@ -4,35 +4,39 @@ Sessions are renewed on the library's own thread, so a busy event loop loses not
 """
 from . import _aio, _docstrings, _jobs_asyncio, _jobs_threads, _service_asyncio, _service_threads, _threads
 from ._administration import (
+    AwaitedState,
     ItemDescription,
     PoolDescription,
     Purged,
     QueueDescription,
     QueueSettings,
     Retried,
+    StoredSettings,
     TaskDescription,
     WorkerDescription,
     WorkerTrouble,
 )
 from ._aio import Client, Held, Item, Membership, Task, connect, to_thread
+from ._awaited import AwaitedTask
 from ._claims import Leader
-from ._enqueue import Enqueued, NewTask
+from ._enqueue import Enqueued
 from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected, TaskDead, Unknown
 from ._failures import DoNotRetry, Postpone, RetryAfter
 from ._groups import Member, View
 from ._handles import Guard
-from ._jobs import JobOptions
+from ._jobs import JobOptions, JobTask
 from ._jobs_asyncio import Job, JobHandle, current_task
 from ._keys import KeyValue, Listing, TxnResult
+from ._new_tasks import NewTask
 from ._schedules import ScheduleDescription
 from ._service_asyncio import Service
 from ._watches import Change
 
-__all__ = ["Change", "Client", "DoNotRetry", "Enqueued", "Error", "Guard", "Held", "Item", "ItemDescription", "Job", "JobHandle",
-           "JobOptions", "KeyValue", "Leader", "Listing", "Lost", "Member", "Membership", "NewTask", "NotAcquired", "NotApplied",
-           "PoolDescription", "Postpone", "Purged", "QueueDescription", "QueueSettings", "Rejected", "Retried", "RetryAfter",
-           "ScheduleDescription", "Service", "Task", "TaskDead", "TaskDescription", "TxnResult", "Unknown", "View", "WorkerDescription",
-           "WorkerTrouble", "connect", "current_task", "to_thread"]
+__all__ = ["AwaitedState", "AwaitedTask", "Change", "Client", "DoNotRetry", "Enqueued", "Error", "Guard", "Held", "Item", "ItemDescription",
+           "Job", "JobHandle", "JobOptions", "JobTask", "KeyValue", "Leader", "Listing", "Lost", "Member", "Membership", "NewTask",
+           "NotAcquired", "NotApplied", "PoolDescription", "Postpone", "Purged", "QueueDescription", "QueueSettings", "Rejected", "Retried",
+           "RetryAfter", "ScheduleDescription", "Service", "StoredSettings", "Task", "TaskDead", "TaskDescription", "TxnResult", "Unknown",
+           "View", "WorkerDescription", "WorkerTrouble", "connect", "current_task", "to_thread"]
 
 _docstrings.share(_threads, _aio)
 _docstrings.share(_jobs_threads, _jobs_asyncio)

@@ -32,6 +32,7 @@ from ._options import Arguments, read_options
 from ._runtime import submit
 from ._service import running_services
 from ._threads import Client
+from ._wire import Seconds, checked_seconds
 
 __all__ = ["Server", "make_async_task", "make_task", "running", "tell_to_stop", "wait_until"]
 
@@ -41,12 +42,12 @@ _ASYNC_ADVICE = "in an async test, write `await asyncio.to_thread(wait_until, la
 _T = TypeVar("_T")
 
 
-def wait_until(condition: Callable[[], _T | None], timeout: float = 30) -> _T:
+def wait_until(condition: Callable[[], _T | None], timeout: Seconds = 30) -> _T:
     """Calls the function until its result is true, and returns that. Fails the test after `timeout` seconds.
 
     The default outlasts a client's timeout and its session, so a test can wait for what an outage causes.
     """
-    deadline = time.monotonic() + timeout
+    deadline = time.monotonic() + (timeout := checked_seconds("timeout", timeout))
     while not (result := condition()):
         if time.monotonic() > deadline:
             advice = f", during which this call has blocked the event loop; {_ASYNC_ADVICE}" if asyncio._get_running_loop() else ""

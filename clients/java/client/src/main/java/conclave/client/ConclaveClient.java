@@ -7,9 +7,11 @@ import conclave.client.transport.Effect;
 import conclave.client.wire.Message;
 import java.time.Duration;
 import java.util.List;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.IntStream;
 
 /**
  * A client of a Conclave cluster. Make one, and share it between threads. It renews its session from its own threads, moves to another
@@ -214,8 +216,57 @@ public final class ConclaveClient implements AutoCloseable {
    * @throws IllegalArgumentException if the job's codec cannot write the arguments as a JSON object, or read them again
    */
   public <A, R> JobHandle<R> enqueue(Job<A, R> job, A arguments, EnqueueOptions options) {
-    Enqueued enqueued = options.addTo(batch(job.queue()), job.encodeArguments(arguments)).commit().get(0);
-    return new JobHandle<>(engine, job, enqueued.name(), enqueued.isNew());
+    return enqueue(job.task(arguments, options));
+  }
+
+  /** Enqueues a call, with its options. */
+  public <R> JobHandle<R> enqueue(JobCall<R> call) {
+    Batch batch = new Batch(engine, call.queue(), call.options().conditions, false);
+    return handleOf(call, batch.add(call.options().taskWith(call.value())).commit().get(0));
+  }
+
+  /**
+   * Enqueues any number of calls, of any queues, and returns their handles in the same order. They are checked first, and then sent in
+   * parts, so an error of the cluster can leave some of them enqueued.
+   */
+  public <R> List<JobHandle<R>> enqueueAll(List<? extends JobCall<? extends R>> calls) {
+    return enqueueInParts(calls, null);
+  }
+
+  /** Like {@link #enqueueAll(List)}, but stops with a {@link LostException} once the guard is no longer held. */
+  public <R> List<JobHandle<R>> enqueueAll(List<? extends JobCall<? extends R>> calls, Guard guard) {
+    return enqueueInParts(calls, Objects.requireNonNull(guard));
+  }
+
+  /**
+   * Enqueues children, and a parent that runs when they have all ended, and returns the parent's handle. The parent reads their results
+   * with {@link Job#awaited}. If a child dies or is cancelled, the parent dies too, unless it has {@link EnqueueOptions#afterFailures}.
+   *
+   * <p>The parent is sent last, so an error or a crash can leave children without one. A repeat enqueues new children, even if the parent
+   * is then skipped as a duplicate.
+   *
+   * @throws IllegalArgumentException if a child has a name, or the children have more than 16 pairs of queue and prefix
+   * @throws RejectedException RESULTS_NOT_KEPT if a child's queue keeps no results, or NOT_YET if the servers must be upgraded
+   */
+  public <R> JobHandle<R> enqueueAll(List<? extends JobCall<?>> children, JobCall<R> then) {
+    return handleOf(then, Family.enqueue(engine, children, then, null));
+  }
+
+  /** Like {@link #enqueueAll(List, JobCall)}, but stops with a {@link LostException} once the guard is no longer held. */
+  public <R> JobHandle<R> enqueueAll(List<? extends JobCall<?>> children, JobCall<R> then, Guard guard) {
+    return handleOf(then, Family.enqueue(engine, children, then, Objects.requireNonNull(guard)));
+  }
+
+  private <R> List<JobHandle<R>> enqueueInParts(List<? extends JobCall<? extends R>> calls, Guard guard) {
+    List<JobCall<? extends R>> all = List.copyOf(calls);
+    BulkEnqueue bulk = new BulkEnqueue(engine, guard, false);
+    all.forEach(call -> bulk.add(call.queue(), call.options().taskWith(call.value()), call.options().conditions));
+    List<Enqueued> results = bulk.commit();
+    return IntStream.range(0, all.size()).mapToObj(i -> this.<R>handleOf(all.get(i), results.get(i))).toList();
+  }
+
+  private <R> JobHandle<R> handleOf(JobCall<? extends R> call, Enqueued enqueued) {
+    return new JobHandle<>(engine, call.job, enqueued.name(), enqueued.isNew());
   }
 
   /** Returns the handle of a job's task, which another process may have enqueued. It makes no call. */
@@ -229,7 +280,8 @@ public final class ConclaveClient implements AutoCloseable {
    *
    * @throws TaskDeadException if the task has failed its last attempt
    * @throws NotAppliedException TASK_NOT_FINISHED after the limit, or the reason of an outage. The task goes on, so you can ask again
-   * @throws RejectedException NO_TASK, RESULT_TOO_LARGE, RESULT_DROPPED or RESULTS_NOT_KEPT
+   * @throws RejectedException NO_TASK, RESULT_TOO_LARGE, RESULT_DROPPED or RESULTS_NOT_KEPT. Or RESULT_WAIT_DEADLOCK, if for 15 seconds
+   *     all slots of the caller's own worker have waited for tasks that need one of them
    */
   public Bytes taskResult(String queue, String task, Duration limit) throws InterruptedException {
     return new ResultWait(engine, queue, task, limit, false).await();
@@ -242,7 +294,7 @@ public final class ConclaveClient implements AutoCloseable {
 
   /** Begins to enqueue several tasks at once, unique tasks, or tasks under a guard. */
   public Batch batch(String queue) {
-    return new Batch(engine, queue);
+    return new Batch(engine, queue, Batch.Conditions.NONE, false);
   }
 
   /** Enqueues the value exactly once in each period, however many processes call this with the same period and value. */

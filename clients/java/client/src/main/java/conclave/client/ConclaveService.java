@@ -12,6 +12,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.BiConsumer;
 
 /**
  * Runs jobs, and work for queues, pools, elections and cron lines, through outages and deploys. Register them, and then call
@@ -88,7 +89,7 @@ public final class ConclaveService implements AutoCloseable {
     return change(() -> around = Objects.requireNonNull(hook));
   }
 
-  /** Sets the options of the one worker for all jobs. Without this call, it runs eight tasks at once. */
+  /** Sets the options of the one worker for all jobs without {@link Job#atOnce}. Without this call, it runs eight tasks at once. */
   public ConclaveService jobWorker(QueueOptions options) {
     return change(() -> jobWorker = Objects.requireNonNull(options));
   }
@@ -97,7 +98,7 @@ public final class ConclaveService implements AutoCloseable {
 
   /**
    * Registers the function of a job, and declares the job's queue. All jobs share one session and the limit of {@link #jobWorker}, and take
-   * turns.
+   * turns, except those with {@link Job#atOnce}. A service takes and declares only the jobs that it has registered.
    */
   public <A, R> ConclaveService job(Job<A, R> job, Job.Function<? super A, ? extends R> function) {
     Objects.requireNonNull(function, "function");
@@ -108,9 +109,6 @@ public final class ConclaveService implements AutoCloseable {
       }
       if (jobs.size() == Limits.QUEUES_IN_TURNS_MAX) {
         throw new IllegalArgumentException("a service has at most " + Limits.QUEUES_IN_TURNS_MAX + " jobs");
-      }
-      if (jobs.isEmpty()) {
-        registrations.add(subject);
       }
       jobs.put(job.queue(), new JobRunner.Entry(job, task -> job.run(function, task)));
     });
@@ -188,7 +186,17 @@ public final class ConclaveService implements AutoCloseable {
    * effect at the latest when the old release is gone. The schedule keeps its pause, and each setting that the line does not set.
    */
   public ConclaveService cron(String name, ScheduleSettings line, QueueOptions options, Work<? super Task, Exception> work) {
-    work(line.queue(), options, work);
+    return work(line.queue(), options, work).schedule(name, line);
+  }
+
+  /** Registers a schedule that enqueues this call, which must have no options. See {@link #schedule(String, ScheduleSettings)}. */
+  public ConclaveService schedule(String name, String expression, JobCall<?> call) {
+    return schedule(name, ScheduleSettings.of(expression, call));
+  }
+
+  /** Registers a schedule as {@link #cron(String, ScheduleSettings, QueueOptions, Work)} does, but no work. Any service may run that. */
+  public ConclaveService schedule(String name, ScheduleSettings line) {
+    Objects.requireNonNull(line);
     register(functions, "schedule", name, run -> run.newDeclarer().keepSchedule(name, line));
     return change(() -> registrations.add(ServiceRun.subject("election", name + ".declarer")));
   }
@@ -280,12 +288,25 @@ public final class ConclaveService implements AutoCloseable {
 
   private synchronized void launch(ServiceRun run) {
     Map<String, ServiceRun.Step> steps = new LinkedHashMap<>(functions);
-    if (!jobs.isEmpty()) {
-      Map<String, JobRunner.Entry> entries = new LinkedHashMap<>(jobs);
-      QueueOptions options = jobWorker;
-      steps.put(jobs.size() == 1 ? "its job" : "its " + jobs.size() + " jobs", same -> same.runJobs(entries, options));
+    Set<String> expected = new HashSet<>(registrations);
+    BiConsumer<Map<String, JobRunner.Entry>, QueueOptions> addWorker = (entries, options) -> {
+      String first = entries.keySet().iterator().next();
+      expected.add(ServiceRun.subject("queue", first));
+      steps.put(entries.size() == 1 ? ServiceRun.subject("job", first) : "its " + entries.size() + " jobs",
+          same -> same.runJobs(entries, options));
+    };
+    Map<String, JobRunner.Entry> sharing = new LinkedHashMap<>();
+    jobs.forEach((queue, entry) -> {
+      if (entry.job().atOnce == 0) {
+        sharing.put(queue, entry);
+      } else {
+        addWorker.accept(Map.of(queue, entry), jobWorker.atOnce(entry.job().atOnce));
+      }
+    });
+    if (!sharing.isEmpty()) {
+      addWorker.accept(sharing, jobWorker);
     }
-    run.launchAll(declarations, steps, registrations);
+    run.launchAll(declarations, steps, expected);
   }
 
   /**

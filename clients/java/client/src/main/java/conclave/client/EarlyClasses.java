@@ -8,9 +8,9 @@ import java.util.List;
  */
 final class EarlyClasses {
   /** Ours that have a static initialiser, or a nested class with one. A test keeps this list complete. */
-  static final List<String> OURS = List.of("Attachment", "Batch", "Bytes", "Enqueued", "Grant", "Interrupter", "LockOptions", "Queues",
-      "Session", "ThisProcess", "core.Operation", "core.Operations", "core.Outcome", "core.SessionCore", "runtime.Clock",
-      "runtime.InterruptWatch", "runtime.Pinning", "runtime.Threads", "transport.ClusterName", "transport.Connection",
+  static final List<String> OURS = List.of("Attachment", "Batch", "Bytes", "DeadlockWatch", "Enqueued", "Grant", "Interrupter",
+      "LockOptions", "Queues", "Session", "ThisProcess", "core.Operation", "core.Operations", "core.Outcome", "core.SessionCore",
+      "runtime.Clock", "runtime.InterruptWatch", "runtime.Pinning", "runtime.Threads", "transport.ClusterName", "transport.Connection",
       "transport.ConnectionPool", "transport.Effect", "transport.Endpoint", "transport.GrpcFrames", "transport.Post",
       "transport.Refusals", "transport.Response", "transport.Tls", "wire.Codec", "wire.Codecs", "wire.Limits", "wire.Reasons");
   /** Those of the JDK that a busy client was seen to use first after an error. */

@@ -23,7 +23,7 @@ final class Failures {
     Message report = Message.of("error", errorOf(failure), "stack_trace", StackTraces.of(failure));
     for (Throwable each : causes(failure)) {
       if (each instanceof RetryAfterException retry) {
-        return report.set("retry_after_ms", Checks.millis("the delay", retry.delay(), Limits.TASK_DELAY_MAX));
+        return report.set("retry_after_ms", Checks.millis("the delay", retry.delay(), Limits.QUEUE_TIME_MAX));
       } else if (each instanceof DoNotRetryException) {
         return report.set("do_not_retry", true);
       } else if (each instanceof UnknownOutcomeException

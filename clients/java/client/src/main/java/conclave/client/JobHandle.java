@@ -10,11 +10,11 @@ import java.util.concurrent.CompletableFuture;
  */
 public final class JobHandle<R> {
   private final Engine engine;
-  private final Job<?, R> job;
+  private final Job<?, ? extends R> job;
   private final String name;
   private final boolean isNew;
 
-  JobHandle(Engine engine, Job<?, R> job, String name, boolean isNew) {
+  JobHandle(Engine engine, Job<?, ? extends R> job, String name, boolean isNew) {
     this.engine = engine;
     this.job = job;
     this.name = name;

@@ -4,7 +4,7 @@ import conclave.client.runtime.Clock;
 import java.util.List;
 import java.util.Map;
 
-/** The one worker for all jobs of a service. Their queues take turns, and its session also declares them. */
+/** The worker for a service's jobs, or for one that has its own limit. Their queues take turns, and its session also declares them. */
 final class JobRunner extends QueueRunner {
   record Entry(Job<?, ?> job, Work<Task, Exception> work) {}
 

@@ -12,7 +12,7 @@ public final class PostponeException extends RuntimeException {
   /** The time until the task runs again. */
   private final Duration delay;
 
-  /** The delay may be up to 30 days. */
+  /** The delay may be up to 400 days. */
   public PostponeException(Duration delay) {
     super("the task was postponed");
     Checks.millis("the delay", delay, Limits.TASK_DELAY_MAX);

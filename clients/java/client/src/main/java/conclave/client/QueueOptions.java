@@ -32,7 +32,7 @@ public final class QueueOptions {
 
   /** Interrupts a task after this time, and fails the attempt. Work that has not ended a second later no longer counts as running. */
   public QueueOptions runMax(Duration limit) {
-    return new QueueOptions(common, Clock.seconds(Checks.between("runMax", limit, Duration.ofMillis(1), Limits.TASK_DELAY_MAX)));
+    return new QueueOptions(common, Clock.seconds(Checks.between("runMax", limit, Duration.ofMillis(1), Limits.QUEUE_TIME_MAX)));
   }
 
   /**

@@ -12,6 +12,7 @@ import java.util.concurrent.Semaphore;
 sealed class QueueRunner extends WorkRunner<Task> permits JobRunner {
   private final Message consume;
   private final Prefetcher prefetcher;
+  private final DeadlockWatch deadlocks;
   private final boolean prefetches;
   private final double runMax;
 
@@ -27,6 +28,7 @@ sealed class QueueRunner extends WorkRunner<Task> permits JobRunner {
       consume.set("take_turns", true);
     }
     prefetcher = new Prefetcher(engine, consume, () -> isDraining);
+    deadlocks = new DeadlockWatch(this, queues);
     // The priority among several queues, or the order of a single handler's tasks, would suffer.
     prefetches = (queues.size() == 1 || takeTurns) && options.common.capacity() > 1;
   }
@@ -74,7 +76,18 @@ sealed class QueueRunner extends WorkRunner<Task> permits JobRunner {
 
   @Override
   Task guardOf(Unit unit, Grant grant, Bytes value) {
-    return new Task(grant, unit.id.source(), value, unit.attempt(), Headers.in(unit.item), engine.threads);
+    return new Task(grant, unit.id.source(), value, unit.attempt(), Headers.in(unit.item), engine.threads,
+        awaitedQueue -> AwaitedTask.read(engine, unit.id.source(), unit.id.name(), awaitedQueue));
+  }
+
+  @Override
+  void runWork(Task task) throws Exception {
+    DeadlockWatch.Slot slot = deadlocks.enter(task.queue());
+    try {
+      super.runWork(task);
+    } finally {
+      slot.leave();
+    }
   }
 
   @Override

@@ -34,7 +34,7 @@ public final class QueueSettings {
 
   /** Sets the delay after the first failure, which doubles with each further one. */
   public QueueSettings backoff(Duration value) {
-    return with("backoff_ms", Checks.millis("backoff", value, Limits.TASK_DELAY_MAX));
+    return with("backoff_ms", Checks.millis("backoff", value, Limits.QUEUE_TIME_MAX));
   }
 
   /** Returns the delay after the first failure, which doubles with each further one. */
@@ -44,7 +44,7 @@ public final class QueueSettings {
 
   /** Sets the longest delay between two attempts. */
   public QueueSettings backoffMax(Duration value) {
-    return with("backoff_max_ms", Checks.millis("backoffMax", value, Limits.TASK_DELAY_MAX));
+    return with("backoff_max_ms", Checks.millis("backoffMax", value, Limits.QUEUE_TIME_MAX));
   }
 
   /** Returns the longest delay between two attempts. */
@@ -87,7 +87,7 @@ public final class QueueSettings {
 
   /** Sets how long the name of a task stays taken after it is done. */
   public QueueSettings uniqueFor(Duration value) {
-    return with("unique_for_ms", Checks.millis("uniqueFor", value, Limits.TASK_DELAY_MAX));
+    return with("unique_for_ms", Checks.millis("uniqueFor", value, Limits.QUEUE_TIME_MAX));
   }
 
   /** Returns how long the name of a task stays taken after it is done. */
@@ -97,7 +97,7 @@ public final class QueueSettings {
 
   /** Sets how long a task that is done is remembered with its result. By default it is not. */
   public QueueSettings keepResult(Duration value) {
-    return with("keep_result_ms", Checks.millis("keepResult", value, Limits.TASK_DELAY_MAX));
+    return with("keep_result_ms", Checks.millis("keepResult", value, Limits.QUEUE_TIME_MAX));
   }
 
   /** Returns how long a task that is done is remembered with its result. */
@@ -113,6 +113,19 @@ public final class QueueSettings {
   /** Returns whether any put directly below the queue's name is a task. */
   public Optional<Boolean> open() {
     return read("open", Boolean::valueOf);
+  }
+
+  /**
+   * Has each task that dies copied into that queue too. The copy has the task's value, and the headers {@code conclave-origin-queue},
+   * {@code conclave-origin-task}, {@code conclave-attempts} and {@code conclave-error}. An empty name turns this off.
+   */
+  public QueueSettings onDead(String queue) {
+    return with("on_dead", Checks.name(queue));
+  }
+
+  /** Returns the queue that gets a copy of each task that dies. */
+  public Optional<String> onDead() {
+    return read("on_dead", Function.identity());
   }
 
   boolean keepsResults() {

@@ -16,7 +16,7 @@ public final class Queues {
     WAITING,
     /** A worker has it. */
     RUNNING,
-    /** It is delayed, or backs off after a failure. */
+    /** It is delayed, waits for other tasks, or backs off after a failure. */
     LATER,
     /** It has failed for good. */
     DEAD,
@@ -36,9 +36,10 @@ public final class Queues {
    * @param oldest how long the oldest waiting task has waited
    * @param longest the task that has been running longest
    * @param settings its settings
+   * @param blocked the number of those in {@code later} that wait for other tasks
    */
   public record Description(String name, long waiting, long running, long later, long dead, long workers, Duration oldest,
-      Optional<TaskDescription> longest, QueueSettings settings) {}
+      Optional<TaskDescription> longest, QueueSettings settings, long blocked) {}
 
   /**
    * A queue with its workers in trouble.
@@ -61,9 +62,20 @@ public final class Queues {
    * @param dueIn the time until it is due or, if it is done, until its name is free
    * @param runsAmongMax unless it is zero, the task was lost with others, and its worker runs at most this many tasks
    * @param value only {@link Queues#describeTask} gives this, and only up to 64 KiB
+   * @param blocked whether it is LATER because a task that it awaits has not ended
+   * @param awaited what it awaits
    */
   public record TaskDescription(String name, TaskState state, Optional<String> worker, long token, Duration runsFor, long attempts,
-      String error, Duration dueIn, long runsAmongMax, Optional<Bytes> value) {}
+      String error, Duration dueIn, long runsAmongMax, Optional<Bytes> value, boolean blocked, List<Awaited> awaited) {}
+
+  /**
+   * A name or prefix that a task awaits.
+   *
+   * @param name {@code QUEUE/TASK}, or {@code QUEUE/PREFIX:}
+   * @param unfinished the number of its tasks that have not ended
+   * @param firstUnfinished the key of the first of them, if the caller may see its queue
+   */
+  public record Awaited(String name, long unfinished, Optional<String> firstUnfinished) {}
 
   /**
    * A task with all that it carries. The servers leave these out for a user who may not read the queue's values.
@@ -211,12 +223,18 @@ public final class Queues {
     boolean hasValue = mayHaveValue && stateOf(task) != TaskState.DONE && value.size() == task.number("payload_bytes");
     return new TaskDescription(task.text("task"), stateOf(task), Administration.optional(task, "worker"), task.number("token"),
         duration(task, "for_ms"), task.number("attempts"), task.text("error"), duration(task, "due_in_ms"), task.number("runs_among_max"),
-        hasValue ? Optional.of(value) : Optional.empty());
+        hasValue ? Optional.of(value) : Optional.empty(), task.flag("blocked"),
+        task.messages("awaited").stream().map(Queues::awaitedOf).toList());
+  }
+
+  private static Awaited awaitedOf(Message entry) {
+    return new Awaited(entry.text("name"), entry.number("unfinished"), Administration.optional(entry, "first_unfinished"));
   }
 
   private static Description queueOf(Message queue) {
     Optional<TaskDescription> longest = queue.has("longest") ? Optional.of(taskOf(queue.message("longest"), false)) : Optional.empty();
     return new Description(queue.text("name"), queue.number("waiting"), queue.number("running"), queue.number("later"),
-        queue.number("dead"), queue.number("workers"), duration(queue, "oldest_ms"), longest, new QueueSettings(queue.message("settings")));
+        queue.number("dead"), queue.number("workers"), duration(queue, "oldest_ms"), longest, new QueueSettings(queue.message("settings")),
+        queue.number("blocked"));
   }
 }

@@ -24,6 +24,9 @@ final class ResultWait implements Steps<Bytes> {
   private final Engine engine;
   private final Message request;
   private final String key;
+  /** This is null unless the caller is at work for a worker that consumes the awaited queue. */
+  private final DeadlockWatch.Slot slot;
+
   private final double startedAt = now();
   private final double deadline;
   private final double giveUpAt;
@@ -40,13 +43,42 @@ final class ResultWait implements Steps<Bytes> {
     this.engine = engine;
     request = Message.of("queue", Checks.name(queue), "task", Checks.name(task), "workers_keep_results", workersKeepResults);
     key = queue + "/" + task;
+    slot = limit.isZero() ? null : DeadlockWatch.slotOfThisThread(engine, queue);
     deadline = startedAt + Clock.seconds(limit);
     // A caller that only asks has the client's timeout, as for any call.
     giveUpAt = limit.isZero() ? Clock.NEVER : deadline + LAST_ANSWER_TIMEOUT;
   }
 
   @Override
+  public Bytes await() throws InterruptedException {
+    try {
+      return Steps.super.await();
+    } finally {
+      leaveDeadlockWatch();
+    }
+  }
+
+  @Override
   public Bytes step(Waker waker) {
+    boolean goesOn = false;
+    try {
+      Bytes result = advance(waker);
+      goesOn = result == null;
+      return result;
+    } finally {
+      if (!goesOn) {
+        leaveDeadlockWatch();
+      }
+    }
+  }
+
+  private void leaveDeadlockWatch() {
+    if (slot != null) {
+      slot.end(this);
+    }
+  }
+
+  private Bytes advance(Waker waker) {
     if (waker.isGivenUp()) {
       throw new CancellationException();
     }
@@ -61,9 +93,10 @@ final class ResultWait implements Steps<Bytes> {
         } else if (held.isEmpty() || now() < heldSince + Cluster.HOLD_MAX / 2) {
           // A server that answers early, as when it stops, must not be asked in a tight loop.
           holding = null;
+          leaveDeadlockWatch();
           askAt = Math.min(now() + Retries.DELAY, deadline);
         } else {
-          hold();
+          hold(held.get());
         }
         continue;
       }
@@ -74,11 +107,14 @@ final class ResultWait implements Steps<Bytes> {
       } else if (isFinished(task) || now() >= deadline) {
         return resultOf(task);
       }
-      hold();
+      hold(task);
     }
   }
 
-  private void hold() {
+  private void hold(Message unfinished) {
+    if (slot != null) {
+      slot.check(this, key, unfinished);
+    }
     heldSince = now();
     holding = engine.cluster.hold(PATH, request.with(Message.of("wait_ms", (long) (Cluster.HOLD_MAX * 1000))));
   }
@@ -129,12 +165,17 @@ final class ResultWait implements Steps<Bytes> {
     }
     if (!state.equals("DONE")) {
       throw new NotAppliedException("TASK_NOT_FINISHED", "the task '" + key + "' has not finished in time; its state is " + state
+          + (task.flag("blocked") ? ", because it waits for other tasks" : "")
           + (error.isEmpty() ? "" : ", and its last attempt has failed with " + error));
     }
-    return resultIn(task).orElseThrow(() -> whyNoResult(task.text("result_state")));
+    return resultOfDone(key, task);
   }
 
-  private RejectedException whyNoResult(String resultState) {
+  static Bytes resultOfDone(String key, Message task) {
+    return resultIn(task).orElseThrow(() -> whyNoResult(key, task.text("result_state")));
+  }
+
+  private static RejectedException whyNoResult(String key, String resultState) {
     String done = "the task '" + key + "' is done, but ";
     return switch (resultState) {
       case "RESULT_KEPT" -> new RejectedException("PERMISSION_DENIED", done + "this user may not read its result");

@@ -13,7 +13,7 @@ public final class RetryAfterException extends RuntimeException {
   /** The delay may be up to 30 days. */
   public RetryAfterException(Duration delay, String why) {
     super(why);
-    Checks.millis("the delay", delay, Limits.TASK_DELAY_MAX);
+    Checks.millis("the delay", delay, Limits.QUEUE_TIME_MAX);
     this.delay = delay;
   }
 

@@ -21,6 +21,16 @@ public final class ScheduleSettings {
     return new ScheduleSettings(Message.of("expression", Objects.requireNonNull(expression), "queue", Checks.name(queue)));
   }
 
+  /**
+   * Takes the queue and the value from a call.
+   *
+   * @throws IllegalArgumentException if the call has options
+   */
+  public static ScheduleSettings of(String expression, JobCall<?> call) {
+    call.checkOptions(EnqueueOptions.defaults(), "a schedule names and times its runs itself, and takes no options");
+    return of(expression, call.queue()).value(call.value());
+  }
+
   /** Returns the expression. */
   public String expression() {
     return fields.text("expression");

@@ -257,6 +257,10 @@ final class Session {
     advance();
   }
 
+  boolean isOnStream() {
+    return core.isAttached() && link.isOnStream();
+  }
+
   boolean isUsable() {
     return damage == null && !core.hasEnded();
   }

@@ -73,6 +73,10 @@ final class SessionLink {
     }
   }
 
+  boolean isOnStream() {
+    return attachment instanceof Attachment.OnStream;
+  }
+
   private void call(Request request) {
     Call call = new Call(request);
     calls.add(call);

@@ -4,20 +4,27 @@ import conclave.client.runtime.Threads;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.function.Function;
+import java.util.stream.Stream;
 
 /** A task of a queue. {@link TestTask} makes one for a unit test. */
 public final class Task extends Guard {
+  /** Gives the awaited tasks of a queue, or of all queues for an empty name. */
+  final Function<String, Stream<AwaitedTask<Bytes>>> awaitedIn;
+
   private final String queue;
   private final Bytes value;
   private final int attempt;
   private final Map<String, String> headers;
 
-  Task(Grant grant, String queue, Bytes value, int attempt, Map<String, String> headers, Threads threads) {
+  Task(Grant grant, String queue, Bytes value, int attempt, Map<String, String> headers, Threads threads,
+      Function<String, Stream<AwaitedTask<Bytes>>> awaitedIn) {
     super(grant, threads);
     this.queue = queue;
     this.value = value;
     this.attempt = attempt;
     this.headers = headers;
+    this.awaitedIn = awaitedIn;
   }
 
   /** Returns the name of the queue. */
@@ -43,6 +50,11 @@ public final class Task extends Guard {
   /** Returns the headers that the task was enqueued with. The map cannot be changed. */
   public Map<String, String> headers() {
     return headers;
+  }
+
+  /** Returns the tasks that this one has awaited, of all queues. {@link Job#awaited} does the same for one job, with typed results. */
+  public Iterable<AwaitedTask<Bytes>> awaited() {
+    return () -> awaitedIn.apply("").iterator();
   }
 
   /**

@@ -4,6 +4,8 @@ import conclave.client.core.SessionCore;
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Threads;
 import conclave.client.wire.Limits;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 
@@ -21,6 +23,7 @@ public final class TestTask {
   private static final double SAFE_FOR_SECONDS = 86_400;
 
   private final Bytes value;
+  private final List<AwaitedTask<Bytes>> awaited = new ArrayList<>();
   private String queue = "queue";
   private String name = "task";
   private int attempt = 1;
@@ -71,13 +74,40 @@ public final class TestTask {
     return this;
   }
 
+  /** Adds an awaited task of the job, which is done with this result. See {@link Job#awaited}. */
+  public <R> TestTask awaited(Job<?, R> job, String taskName, R result) {
+    try {
+      return awaited(job.queue(), taskName, job.encodeResult(result));
+    } catch (Exception error) {
+      throw new IllegalArgumentException("cannot encode the result of the job '" + job.queue() + "': " + error.getMessage(), error);
+    }
+  }
+
+  /** Adds an awaited plain task, which is done with this result. See {@link Task#awaited()}. */
+  public TestTask awaited(String queueName, String taskName, Bytes result) {
+    Objects.requireNonNull(result);
+    awaited.add(new AwaitedTask<>(Checks.name(queueName), Checks.name(taskName), () -> result));
+    return this;
+  }
+
+  /** Adds an awaited task whose {@link AwaitedTask#result} throws this, such as a {@link TaskDeadException}. */
+  public TestTask awaitedFailure(String queueName, String taskName, RuntimeException failure) {
+    Objects.requireNonNull(failure);
+    awaited.add(new AwaitedTask<>(Checks.name(queueName), Checks.name(taskName), () -> {
+      throw failure;
+    }));
+    return this;
+  }
+
   /** Returns a new task. */
   public Task build() {
     Grant grant = new Grant(SessionCore.madeUp(Clock.now() + SAFE_FOR_SECONDS), name, token, "", null, false);
     // Nobody closes this task, so its threads must end as soon as they are idle.
     Threads threads = new Threads();
     threads.close();
-    return new Task(grant, queue, value, attempt, headers, threads);
+    List<AwaitedTask<Bytes>> ended = List.copyOf(awaited);
+    return new Task(grant, queue, value, attempt, headers, threads,
+        only -> ended.stream().filter(each -> only.isEmpty() || each.queue().equals(only)));
   }
 
   /** Ends the task's waits and has its checks fail, as when its worker ends. It interrupts no thread. */

@@ -62,6 +62,18 @@ public final class Txn {
     return put(Bytes.of(key), Bytes.of(value));
   }
 
+  /**
+   * Enqueues a call by writing its key, which works only in a queue that is {@link QueueSettings#open(boolean) open}.
+   *
+   * @throws IllegalArgumentException if the call has other options than a name or a prefix
+   */
+  public Txn put(JobCall<?> call) {
+    NewTask task = call.options().task;
+    EnqueueOptions none = EnqueueOptions.defaults();
+    call.checkOptions(task.isNamed ? none.named(task.name) : none.prefix(task.name), "a transaction takes only a task's name or prefix");
+    return put(Bytes.of(call.key().orElseGet(() -> call.queue() + "/" + task.name + Batch.randomName())), call.value());
+  }
+
   /** Deletes a key. */
   public Txn delete(Bytes key) {
     return deleteRange(KeyRange.of(key));

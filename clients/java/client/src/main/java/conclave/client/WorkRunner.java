@@ -130,6 +130,16 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
     return true;
   }
 
+  /** Does the application's work on this thread. */
+  void runWork(G guard) throws Exception {
+    Interrupter.run(work, guard);
+  }
+
+  /** Returns the newest unit with this key, or null. */
+  Unit unitOf(String key) {
+    return engine.monitor.get(() -> latestByKey.get(key));
+  }
+
   Report giveBack(Unit unit) {
     return new Report("give_back", Message.of("pool", unit.id.source(), "item", unit.id.name(), "token", unit.id.token()));
   }
@@ -399,7 +409,7 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
     InterruptWatch watch = InterruptWatch.begin();
     unit.thread = Thread.currentThread();
     try {
-      Interrupter.run(work, guard);
+      runWork(guard);
     } catch (Throwable thrown) {
       failure = thrown;
     }

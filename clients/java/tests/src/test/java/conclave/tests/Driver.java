@@ -208,6 +208,16 @@ final class Driver {
           tell("value", name, "error", error.toString());
         }
       }
+      case "work_family" -> {
+        try (ConclaveService service = new ConclaveService(settings)) {
+          new FamilyJobs(client, name).handle(service, command.list("only", String.class));
+          service.start();
+          draining.join();
+        }
+        tell("returned", name);
+      }
+      case "call_family" -> tellEnqueued(name, new FamilyJobs(client, name).callFamily(command));
+      case "call_job" -> tellEnqueued(name, new FamilyJobs(client, name).callJob(command));
       case "create_schedule" -> createSchedule(command, name);
       case "describe_schedule" -> describeSchedule(name);
       case "list_schedules" -> listSchedules(name);
@@ -224,6 +234,10 @@ final class Driver {
 
   private static Job<Addends, Sum> addOn(String queue) {
     return Job.of(queue, Addends.class, new JacksonCodec()).returning(Sum.class, Duration.ofHours(1));
+  }
+
+  private static void tellEnqueued(String name, boolean isNew) {
+    tell("enqueued", name, "result", isNew ? "ENQUEUED" : "ALREADY_THERE");
   }
 
   private void tellOutcome(String queue, String task, Duration limit) throws InterruptedException {

@@ -140,7 +140,7 @@ class JobsTest {
     assertFails(NotAppliedException.class, "TASK_NOT_FINISHED", () -> handle.result(Duration.ZERO));
     String past = client.enqueue(greet, ANN, EnqueueOptions.defaults().at(Instant.EPOCH)).name();
     assertEquals(Queues.TaskState.WAITING, client.queues().describeTask("later", past).state());
-    EnqueueOptions tooLate = EnqueueOptions.defaults().at(Instant.now().plus(Duration.ofDays(31)));
+    EnqueueOptions tooLate = EnqueueOptions.defaults().at(Instant.now().plus(Duration.ofDays(401)));
     assertThrows(IllegalArgumentException.class, () -> client.enqueue(greet, ANN, tooLate));
   }
 
