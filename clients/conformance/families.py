@@ -159,6 +159,21 @@ class Families(FamilyScenario):
         self.stop(driver)
         self.stop(other)
 
+    def test_a_wait_outlasts_another_worker_that_is_only_busy(self):
+        self.insist("queue/create", name=f"{self.name}/ping", settings={"keep_result_ms": 3_600_000})
+        other = self.driver()
+        other.do("work", name=f"{self.name}/ping", at_once=1)
+        self.call(other, "enqueue", name=f"{self.name}/ping", task="long", value="hold")
+        other.expect("granted")
+        driver = self.work(self.driver())
+        self.call(driver, "call_job", job="waiter", task="patient")
+        wait_until("it has waited for 18 s", lambda: int(self.show("waiter", "patient").get("for_ms", 0)) > 18_000)
+        self.ask("queue/cancel", queue=f"{self.name}/waiter", task="patient")
+        other.unlock()
+        other.drain()
+        other.expect("returned")
+        self.stop(driver)
+
     def test_a_delay_has_up_to_400_days(self):
         driver = self.driver()
         self.call(driver, "call_job", job="ping", task="far", delay_ms=400 * DAY_MS)

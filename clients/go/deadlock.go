@@ -10,8 +10,11 @@ import (
 	"conclave.example/conclave/internal/core"
 )
 
-// Another worker gets this long to start a task for which all slots of this one wait.
-const deadlockAfter = 15 * time.Second
+// Another worker gets this long to come and start a task for which all slots of this one wait. One that is there may only be busy.
+const (
+	deadlockAfter             = 15 * time.Second
+	deadlockAfterBesideOthers = 5 * time.Minute
+)
 
 // resultWaits has the waits of a worker's tasks for results from that worker's own queues.
 type resultWaits struct {
@@ -69,7 +72,7 @@ func (w *resultWait) check(awaited taskAnswer) error {
 	if !wasStuck || !w.wasStuck {
 		w.movedAt = clock.Now()
 	}
-	if clock.Now()-w.movedAt < deadlockAfter {
+	if stuckFor := clock.Now() - w.movedAt; stuckFor < deadlockAfter || (awaited.Workers > 1 && stuckFor < deadlockAfterBesideOthers) {
 		return nil
 	}
 	w.movedAt = clock.Now()

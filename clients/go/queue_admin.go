@@ -368,6 +368,7 @@ type taskAnswer struct {
 	StackTraceDropped   bool        `json:"stack_trace_dropped"`
 	ResultState         ResultState `json:"result_state"`
 	Result              []byte
+	Workers             int
 	Blocked             bool
 	Awaited             []struct {
 		Name       string

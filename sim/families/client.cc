@@ -125,7 +125,7 @@ void FamilyClient::work_on_child(Instant now, Region& region, const client::Pool
 }
 
 void FamilyClient::work_on_parent(Instant now, Region& region, const client::PoolItem& task) {
-  std::shared_ptr<RegionCall>& reading = readings_[task.token];
+  std::shared_ptr<RegionCall>& reading = readings_[{task.name, task.token}];
   if (reading == nullptr && random_.chance(1, 20)) {
     v1::ListOutcomes request;
     request.set_queue(queue_);

@@ -42,7 +42,7 @@ class FamilyClient {
   std::optional<client::OperationId> consuming_;
   client::OwnedItems tasks_;
   std::map<client::OperationId, Family> families_without_parent_;
-  std::map<int64_t, std::shared_ptr<RegionCall>> readings_;  // by the parent's token
+  std::map<std::pair<std::string, int64_t>, std::shared_ptr<RegionCall>> readings_;  // by the parent's name and token
 };
 
 }  // namespace conclave::sim

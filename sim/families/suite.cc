@@ -19,7 +19,7 @@ void add_families_suite() {
              .run = &run_families,
              .expected_counts = {"MOVED", "crashes", "restores of a backup", "parents that died",
                                  "parents that were repaired", "results read after their time", "children read as DONE",
-                                 "children read as DEAD", "children read as CANCELLED", "children read as MISSING"}});
+                                 "children read as DEAD", "children read as CANCELLED"}});
 }
 
 }  // namespace conclave::sim

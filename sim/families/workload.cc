@@ -93,7 +93,7 @@ void FamilyWorkload::act_as_operator(Region& region) {
       keys_with_prefix(keyspace::KeyspaceView(region.newest_keyspace()), prefix);
   if (tasks.empty() || draw > 7) return;
   const std::string key(tasks[random_.below(tasks.size())].key);
-  // Any other child that vanishes under its worker would count as done without a result.
+  // A child that is deleted under its worker counts as done without a result, which only the first may be.
   if (key.ends_with(":0")) {
     etcdserverpb::DeleteRangeRequest erase;
     erase.set_key(key);

@@ -54,7 +54,7 @@ std::optional<Duration> fraction_of(Duration unit, std::string_view digits) {
 
 Result<Duration> parse_duration(std::string_view typed) {
   constexpr std::string_view kMalformed = "is not a duration; write for example 250ms, 1.5s, 5min or 1h30m";
-  constexpr std::string_view kTooLong = "is more than a year";
+  constexpr std::string_view kTooLong = "is more than 400 days";
   ASSIGN_OR_RETURN(const std::string text, normalise_quantity(typed));
   std::string_view rest = text;
   Duration total{};

@@ -10,7 +10,7 @@
 
 namespace conclave {
 
-inline constexpr Duration kTypedDurationMax = std::chrono::days(366);
+inline constexpr Duration kTypedDurationMax = std::chrono::days(400);
 
 // A number with a fraction must come to whole milliseconds, which is the unit that the servers are told.
 [[nodiscard]] Result<Duration> parse_duration(std::string_view typed);

@@ -101,11 +101,11 @@ TEST(Durations, AreReadAsPeopleTypeThem) {
                           {"1.5ms", "finer than a millisecond"},
                           {"0.1ns", "finer than a millisecond"},
                           {"1.0000000000001s", "finer than a millisecond"},
-                          {"400d", "more than a year"},
-                          {"366d1s", "more than a year"},
-                          {"366.5d", "more than a year"},
-                          {"99999999999999999999s", "more than a year"},
-                          {"9223372036854775807h", "more than a year"}});
+                          {"401d", "more than 400 days"},
+                          {"400d1s", "more than 400 days"},
+                          {"400.5d", "more than 400 days"},
+                          {"99999999999999999999s", "more than 400 days"},
+                          {"9223372036854775807h", "more than 400 days"}});
 }
 
 TEST(Durations, AreFormattedExactly) {

@@ -116,7 +116,7 @@ TEST_F(FamiliesTest, AParentDiesOfItsDeadChildAndBothCanBeRetried) {
   EXPECT_TRUE(parent().blocked());
   finish_child("2");
   EXPECT_EQ(parent().state(), v1::DEAD);
-  EXPECT_EQ(parent().error(), "the awaited task f:0 of a/parts has died");
+  EXPECT_EQ(parent().error(), "the awaited task f:0 of a/parts has died: broken");
   EXPECT_EQ(outcomes(), "DEAD =2");
   cluster_.advance(30s);
   ASSERT_EQ(ask("Retry", "queue: 'a/parts'"), "OK");
@@ -130,17 +130,43 @@ TEST_F(FamiliesTest, AParentDiesOfItsDeadChildAndBothCanBeRetried) {
 TEST_F(FamiliesTest, NoChildIsSilentlyMissing) {
   enqueue_family(4, "runs_after_failures: true");
   const v1::OwnedItem first = take("a/parts");
-  // Its own child does not stand in for the one that vanishes.
-  ASSERT_EQ(enqueue("a/parts", "f:0:more"), "OK");
-  for (const char* const task : {"f:0", "f:1"})
+  for (const char* const task : {"f:0:purged", "f:0:vanished"}) ASSERT_EQ(enqueue("a/parts", task), "OK");
+  for (const char* const task : {"f:0", "f:1", "f:0:vanished"})
     call_expecting_ok("ann", "/etcdserverpb.KV/DeleteRange", fmt::format("key: 'a/parts/{}'", task));
   ASSERT_EQ(ask("Cancel", "queue: 'a/parts' task: 'f:2'"), "OK");
   finish_child("3");
   ASSERT_EQ(ask("Purge", "queue: 'a/parts'"), "OK");
   EXPECT_EQ(first.item(), "f:0");
   EXPECT_EQ(take("a/wholes").item(), "whole");
-  EXPECT_EQ(outcomes(), "= CANCELLED CANCELLED =3 MISSING");
+  EXPECT_EQ(outcomes(), "= CANCELLED CANCELLED CANCELLED CANCELLED =3");
   EXPECT_EQ(ask("Outcome", "queue: 'a/parts' task: 'f:0'"), "NO_TASK");
+}
+
+TEST_F(FamiliesTest, AChildsChildDoesNotStandInForOneThatWentBeforeTheParentCame) {
+  for (const char* const task : {"f:0", "f:0:more"}) ASSERT_EQ(enqueue("a/parts", task), "OK");
+  ASSERT_EQ(enqueue_parent("name: 'a/parts/f:' count: 2"), "OK");
+  finish_child("1");
+  finish_child("2");
+  EXPECT_EQ(parent().state(), v1::DEAD);
+  EXPECT_EQ(outcomes(), "=1 =2 MISSING");
+}
+
+TEST_F(FamiliesTest, ADeadParentsResultsGiveWayToLiveTasks) {
+  limit_ann("stored_bytes: 400000");
+  ASSERT_EQ(ask("Update", "name: 'a/wholes' settings { keep_result_ms: 3600000 }"), "OK");
+  enqueue_family(10);
+  kill("a/parts");
+  for (int child = 0; child < 9; ++child) finish_child(std::string(10'000, 'x'));
+  EXPECT_EQ(parent().state(), v1::DEAD);
+  ASSERT_EQ(enqueue("a/parts", "plain"), "OK");
+  v1::OwnedItem plain;
+  for (int round = 0; round < 200 && plain.item().empty(); ++round) plain = take("a/parts");
+  EXPECT_EQ(plain.item(), "plain");
+}
+
+TEST_F(FamiliesTest, AQueueMayBeAwaitedBeforeItsWorkersBringItsSettings) {
+  ASSERT_EQ(enqueue("a/new", "task"), "OK");
+  EXPECT_EQ(enqueue_parent("name: 'a/new/task'"), "OK");
 }
 
 TEST_F(FamiliesTest, AParentOfATaskThatNeverExistedDies) {
@@ -150,6 +176,7 @@ TEST_F(FamiliesTest, AParentOfATaskThatNeverExistedDies) {
 
 TEST_F(FamiliesTest, AFamilyWhoseResultsOutgrowTheirShareDiesAndItsChildrenGoOn) {
   limit_ann("stored_bytes: 400000");
+  ASSERT_EQ(ask("Update", "name: 'a/wholes' settings { keep_result_ms: 3600000 }"), "OK");
   enqueue_family(12);
   int finished = 0;
   for (int round = 0; round < 200 && finished < 12; ++round) {

@@ -99,10 +99,12 @@ std::optional<std::string> Queues::build_assignments(Instant now, const keyspace
   add_queue_sequencer_write(command.builder);
   clean_up_tasks(command);
   if (are_burials_due_) bury_parents(command);
+  const bool has_records = record_vanished_tasks(command);
   queues_to_plan_.merge(passed_over_queues_);
   passed_over_queues_.clear();
   assign_in_turns(command);
-  if (!record_streaks(command) && in_flight_changes_.empty() && !enqueues_.has_unknown()) return std::nullopt;
+  if (!record_streaks(command) && !has_records && in_flight_changes_.empty() && !enqueues_.has_unknown())
+    return std::nullopt;
   command.runs.add_to(command.builder);
   return command.builder.build();
 }

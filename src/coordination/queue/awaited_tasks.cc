@@ -1,6 +1,7 @@
 #include "coordination/queue/awaited_tasks.h"
 
 #include <algorithm>
+#include <ranges>
 #include <utility>
 
 #include <fmt/format.h>
@@ -21,9 +22,10 @@ constexpr size_t kParentsConsultedMax = 8;
 
 }  // namespace
 
-std::string describe_awaited_failure(const TaskName& name, Ending ending) {
-  return fmt::format("the awaited task {} of {} {}", to_short_text(name.task), to_short_text(name.queue),
-                     ending == Ending::kDead ? "has died" : "was cancelled");
+std::string describe_awaited_failure(const TaskName& name, const EndRecord& end) {
+  return fmt::format("the awaited task {} of {} {}{}{}", to_short_text(name.task), to_short_text(name.queue),
+                     end.ending == Ending::kDead ? "has died" : "was cancelled", end.value.empty() ? "" : ": ",
+                     end.value);
 }
 
 template <class Names, class Visit>
@@ -45,7 +47,8 @@ void AwaitedTasks::begin_rebuild(Garbage& garbage) {
   garbage.take(awaited_);
   garbage.take(names_to_examine_);
   garbage.take(names_to_announce_);
-  weighing_.reset();
+  garbage.take(vanished_tasks_);
+  weighings_.clear();
   next_record_to_load_.emplace();
 }
 
@@ -80,6 +83,13 @@ void AwaitedTasks::on_after_record(const keyspace::View& view, ByteView record_k
     if (!name->second.parents.empty()) continue;
     names_to_examine_.erase(name->first);
     names_to_announce_.erase(name->first);
+    // A follower does not learn that the leader could write no record.
+    for (auto at = vanished_tasks_.lower_bound(name->first);
+         at != vanished_tasks_.end() && AwaitedName(name->first).includes(*at);) {
+      const bool is_awaited_by_another =
+          any_that_includes(awaited_, *at, [](const auto& entry) { return !entry.second.parents.empty(); });
+      at = is_awaited_by_another ? std::next(at) : vanished_tasks_.erase(at);
+    }
     awaited_.erase(name);
   }
 }
@@ -89,6 +99,21 @@ void AwaitedTasks::on_task_changed(ByteView key, bool may_have_finished) {
     if (may_have_finished || entry.second.stage != Awaited::Stage::kUnfinished) forget_count(entry);
     return false;
   });
+}
+
+void AwaitedTasks::on_task_vanished(ByteView key) {
+  if (any_that_includes(awaited_, key, [](const auto& /*entry*/) { return true; })) vanished_tasks_.emplace(key);
+  on_task_changed(key, true);
+}
+
+void AwaitedTasks::forget_vanished_task(const std::string& key) {
+  if (vanished_tasks_.erase(key) > 0) on_task_changed(key, true);
+}
+
+bool AwaitedTasks::is_finished(const keyspace::View& view, ByteView name) const {
+  const auto vanished = vanished_tasks_.lower_bound(name);
+  return (vanished == vanished_tasks_.end() || !AwaitedName(name).includes(*vanished)) &&
+         AwaitedName(name).is_finished(view);
 }
 
 void AwaitedTasks::forget_count(ByName::value_type& entry) {
@@ -103,7 +128,7 @@ void AwaitedTasks::work(const keyspace::View& view, size_t keys_max, const OnPar
   if (next_record_to_load_) load(view, keys_max, on_parent);
   for (size_t used = 0; used < keys_max && !names_to_examine_.empty();) used += examine(view, keys_max - used);
   for (size_t used = 0; used < keys_max && !names_to_announce_.empty();) used += announce(keys_max - used, on_parent);
-  for (size_t used = 0; used < keys_max && weighing_;) used += weigh(view, keys_max - used);
+  for (size_t used = 0; used < keys_max && !weighings_.empty();) used += weigh(view, keys_max - used);
 }
 
 void AwaitedTasks::load(const keyspace::View& view, size_t keys_max, const OnParent& on_parent) {
@@ -128,7 +153,7 @@ size_t AwaitedTasks::examine(const keyspace::View& view, size_t keys_max) {
   Awaited& awaited = awaited_.find(*next)->second;
   const AwaitedName name(last_examined_);
   if (awaited.stage == kUnknown) {
-    awaited.stage = name.is_finished(view) ? kCounting : kUnfinished;
+    awaited.stage = is_finished(view, last_examined_) ? kCounting : kUnfinished;
     awaited.next_to_count.clear();
     awaited.ended = {};
     awaited.failure.clear();
@@ -138,7 +163,7 @@ size_t AwaitedTasks::examine(const keyspace::View& view, size_t keys_max) {
     const auto count = [&](ByteView task, const EndRecord& record) {
       awaited.ended.add(name, task);
       if (!is_done(record.ending) && awaited.failure.empty())
-        awaited.failure = describe_awaited_failure({.queue = name.queue(), .task = task}, record.ending);
+        awaited.failure = describe_awaited_failure({.queue = name.queue(), .task = task}, record);
       return true;
     };
     if (auto rest = name.scan_ends(view, awaited.next_to_count, keys_max * kRecordsPerKey, count)) {
@@ -183,7 +208,7 @@ AwaitedTasks::Verdict AwaitedTasks::verdict_on(const v1::After& after) const {
     if (is_blocked || !error.empty() || after.runs_after_failures()) continue;
     error = found->second.failure;
     if (const uint64_t missing = found->second.ended.missing_of(each); error.empty() && missing > 0) {
-      error = fmt::format("{} of the awaited tasks {} left no record: deleted, or finished longer ago than keep_result",
+      error = fmt::format("{} of the awaited tasks {} left no record: deleted, or its queue has not kept its result",
                           missing, to_short_text(each.name()));
     }
   }
@@ -191,35 +216,37 @@ AwaitedTasks::Verdict AwaitedTasks::verdict_on(const v1::After& after) const {
   return {.may_run = error.empty(), .error = std::move(error)};
 }
 
-bool AwaitedTasks::needs_results(const keyspace::View& view, const Awaited& awaited, bool only_waiting) {
-  size_t consulted = 0;
-  for (const std::string& record_key : awaited.parents) {
+AwaitedTasks::Need AwaitedTasks::need_for_results(const keyspace::View& view, const Awaited& awaited) {
+  Need need = awaited.parents.size() > kParentsConsultedMax ? Need::kOfWaitingParent : Need::kNone;
+  for (const std::string& record_key : awaited.parents | std::views::take(kParentsConsultedMax)) {
     const TaskName parent = parse_task_record_key(record_key, kAfterRecordPrefix).value_or(TaskName());
     if (!parent.queue.ends_with(kDeadSide)) {
-      if (!only_waiting || !find_owner(view, parent.queue, parent.task)) return true;
-    } else if (!only_waiting) {
-      const ByteView origin = parent.queue.substr(0, parent.queue.size() - kDeadSide.size());
-      if (find_end_record(view, {.queue = origin, .task = parent.task})) return true;
+      need =
+          std::max(need, find_owner(view, parent.queue, parent.task) ? Need::kOfRunningParent : Need::kOfWaitingParent);
+    } else if (find_end_record(view, {.queue = parent.queue.substr(0, parent.queue.size() - kDeadSide.size()),
+                                      .task = parent.task})) {
+      need = std::max(need, Need::kOfDeadParent);
     }
-    if (++consulted == kParentsConsultedMax) return consulted < awaited.parents.size();
   }
-  return false;
+  return awaited.is_too_large && need != Need::kOfRunningParent ? Need::kNone : need;
 }
 
 bool AwaitedTasks::is_awaited(const keyspace::View& view, const TaskName& name) const {
   if (next_record_to_load_) return view.may_have_records(kAfterRecordPrefix);
   return !awaited_.empty() && any_that_includes(awaited_, item_key(name.queue, name.task), [&](const auto& entry) {
-    return needs_results(view, entry.second, false);
+    return need_for_results(view, entry.second) != Need::kNone;
   });
 }
 
-void AwaitedTasks::begin_weighing(int64_t share_bytes, std::function<bool(ByteView queue)> is_in_share) {
-  if (!weighing_) weighing_ = {.share_bytes = share_bytes, .is_in_share = std::move(is_in_share)};
+void AwaitedTasks::begin_weighing(keyspace::NamespaceId share_owner, int64_t share_bytes,
+                                  std::function<bool(ByteView queue)> is_in_share) {
+  if (std::ranges::count(weighings_, share_owner, &Weighing::share_owner) == 0)
+    weighings_.push_back(
+        {.share_owner = share_owner, .share_bytes = share_bytes, .is_in_share = std::move(is_in_share)});
 }
 
 size_t AwaitedTasks::weigh(const keyspace::View& view, size_t keys_max) {
-  if (!weighing_) return keys_max;
-  Weighing& scale = *weighing_;
+  Weighing& scale = weighings_.front();
   const auto entry = awaited_.lower_bound(scale.name);
   if (entry == awaited_.end()) {
     // A queue is held back at four fifths of its share. With less than this, results that will expire are to blame.
@@ -229,8 +256,8 @@ size_t AwaitedTasks::weigh(const keyspace::View& view, size_t keys_max) {
       largest->second.is_too_large = true;
       names_to_announce_[largest->first].clear();
     }
-    weighing_.reset();
-    return keys_max;
+    weighings_.pop_front();
+    return 1;
   }
   if (entry->first != scale.name) {
     scale.name = entry->first;
@@ -239,7 +266,9 @@ size_t AwaitedTasks::weigh(const keyspace::View& view, size_t keys_max) {
   }
   const AwaitedName name(entry->first);
   size_t records = 0;
-  if (scale.is_in_share(name.queue()) && needs_results(view, entry->second, true)) {
+  // A parent that runs frees its results soon.
+  const Need need = scale.is_in_share(name.queue()) ? need_for_results(view, entry->second) : Need::kNone;
+  if (need == Need::kOfDeadParent || need == Need::kOfWaitingParent) {
     const auto add = [&](ByteView task, const EndRecord& /*record*/) {
       const std::string key = record_key_of_task(kResultTimerPrefix, {.queue = name.queue(), .task = task});
       scale.bytes_of_name += keyspace::OutputBytes::of_record(key, view.system_record(key)->value.size()).results;
@@ -251,9 +280,10 @@ size_t AwaitedTasks::weigh(const keyspace::View& view, size_t keys_max) {
       return keys_max;
     }
     scale.total_bytes += scale.bytes_of_name;
-    if (scale.bytes_of_name > scale.largest_bytes) {
+    if (const std::pair rank(need == Need::kOfDeadParent, scale.bytes_of_name);
+        scale.bytes_of_name > 0 && rank > scale.largest_rank) {
       scale.largest = scale.name;
-      scale.largest_bytes = scale.bytes_of_name;
+      scale.largest_rank = rank;
     }
   }
   scale.name += '\0';

@@ -7,11 +7,13 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <map>
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/bytes.h"
@@ -34,8 +36,13 @@ class AwaitedTasks {
   void on_after_record(const keyspace::View& view, ByteView record_key);
   // Call this when the task or its ownership key has changed, and when its end record was erased.
   void on_task_changed(ByteView key, bool may_have_finished);
+  // Call this instead if a plain deletion has taken a task that had no worker. What includes that task then counts as
+  // unfinished until it has an end record, or the parent would miss a child's child without knowing.
+  void on_task_vanished(ByteView key);
+  [[nodiscard]] const std::set<std::string, KeyLess>& vanished_tasks() const { return vanished_tasks_; }
+  void forget_vanished_task(const std::string& key);
   [[nodiscard]] bool has_work() const {
-    return next_record_to_load_ || !names_to_examine_.empty() || !names_to_announce_.empty() || weighing_;
+    return next_record_to_load_ || !names_to_examine_.empty() || !names_to_announce_.empty() || !weighings_.empty();
   }
   // Calls `on_parent` for each task whose verdict may have changed.
   using OnParent = std::function<void(const TaskName& parent)>;
@@ -50,9 +57,10 @@ class AwaitedTasks {
   // that it can be retried.
   [[nodiscard]] bool is_awaited(const keyspace::View& view, const TaskName& name) const;
 
-  // Results that cannot expire may be what holds their own family back. This adds them up, and has the parents of the
-  // largest die if they fill a share of this size. It does nothing while an earlier call is at work.
-  void begin_weighing(int64_t share_bytes, std::function<bool(ByteView queue)> is_in_share);
+  // Results that cannot expire may be what holds their own queue back. This adds them up. If they fill the share, the
+  // largest family of dead parents lets its results expire, or else the parents of the largest family die.
+  void begin_weighing(keyspace::NamespaceId share_owner, int64_t share_bytes,
+                      std::function<bool(ByteView queue)> is_in_share);
 
   // Returns the tasks of a cycle that this one waits for, or none.
   [[nodiscard]] static std::vector<std::string> find_cycle(const keyspace::View& view, const std::string& task_key);
@@ -65,11 +73,13 @@ class AwaitedTasks {
     std::string next_to_count;
     EndCount ended;
     std::string failure;  // about the first task that has died or was cancelled
-    bool is_too_large = false;
+    bool is_too_large = false;               // its waiting parents die, and dead ones keep no results
     std::set<std::string, KeyLess> parents;  // the keys of their records
   };
   using ByName = std::map<std::string, Awaited, KeyLess>;
+  enum class Need : uint8_t { kNone, kOfDeadParent, kOfWaitingParent, kOfRunningParent };
   struct Weighing {
+    keyspace::NamespaceId share_owner;
     int64_t share_bytes = 0;
     std::function<bool(ByteView queue)> is_in_share;
     std::string name;
@@ -77,13 +87,14 @@ class AwaitedTasks {
     int64_t bytes_of_name = 0;
     int64_t total_bytes = 0;
     std::string largest;
-    int64_t largest_bytes = 0;
+    std::pair<bool, int64_t> largest_rank;  // whether all its parents are dead, and its bytes
   };
 
   // Calls `visit` for the task's own name and for each of its prefixes that is awaited, until that returns true.
   template <class Names, class Visit>
   static bool any_that_includes(Names& names, ByteView key, Visit visit);
-  [[nodiscard]] static bool needs_results(const keyspace::View& view, const Awaited& awaited, bool only_waiting);
+  [[nodiscard]] static Need need_for_results(const keyspace::View& view, const Awaited& awaited);
+  [[nodiscard]] bool is_finished(const keyspace::View& view, ByteView name) const;
   void forget_count(ByName::value_type& entry);
   void load(const keyspace::View& view, size_t keys_max, const OnParent& on_parent);
   // These three return how many keys they have looked at.
@@ -97,10 +108,11 @@ class AwaitedTasks {
   std::set<std::string, KeyLess> names_to_examine_;
   std::string last_examined_;                                      // they take turns
   std::map<std::string, std::string, KeyLess> names_to_announce_;  // each with the parent at which to go on
-  std::optional<Weighing> weighing_;
+  std::set<std::string, KeyLess> vanished_tasks_;                  // their keys
+  std::deque<Weighing> weighings_;                                 // at most one for each share
 };
 
 // Returns a sentence about an awaited task that has died or was cancelled.
-[[nodiscard]] std::string describe_awaited_failure(const TaskName& name, Ending ending);
+[[nodiscard]] std::string describe_awaited_failure(const TaskName& name, const EndRecord& end);
 
 }  // namespace conclave::coordination

@@ -89,6 +89,8 @@ std::optional<DetailedRefusal> refusal_to_await(const keyspace::View& view, cons
     }
     if (auto refusal = refusal_of_queue(view, other)) return refusal;
     if (awaited.workers_keep_results() || queues.settings_of(view, other).keep_result_ms() > 0) continue;
+    // Its producers may have been deployed before its workers, which bring the setting.
+    if (const auto summary = queues.summary(std::string(other)); summary && summary->workers == 0) continue;
     return DetailedRefusal{
         reason::kResultsNotKept,
         fmt::format("the awaited queue {0} keeps no results, which tell how its tasks have ended: run `conclave queue "

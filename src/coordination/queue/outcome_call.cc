@@ -38,6 +38,7 @@ class OutcomeCall final : public TaskCall<v1::AwaitTask> {
     } else if (is_gone && !has_result) {
       fail_without_task();
     } else if (is_gone || task->state() == v1::DEAD || !wait()) {
+      task->set_workers(static_cast<uint32_t>(queues().summary(queue()).value_or(Queues::Summary()).workers));
       answer(task->SerializeAsString());
     }
   }

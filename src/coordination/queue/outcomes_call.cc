@@ -108,9 +108,7 @@ class ListOutcomesCall final : public TaskCall<v1::ListOutcomes> {
         outcome.set_result(std::string(record.value));
       } else {
         outcome.set_ending(record.ending == Ending::kDead ? v1::AwaitedOutcome::DEAD : v1::AwaitedOutcome::CANCELLED);
-        outcome.set_error(fmt::format("{}{}{}",
-                                      describe_awaited_failure({.queue = each.queue(), .task = task}, record.ending),
-                                      record.value.empty() ? "" : ": ", record.value));
+        outcome.set_error(describe_awaited_failure({.queue = each.queue(), .task = task}, record));
       }
       return true;
     };
@@ -123,7 +121,7 @@ class ListOutcomesCall final : public TaskCall<v1::ListOutcomes> {
     for (; *cursor.missing_left > 0 && has_room(); --*cursor.missing_left) {
       v1::AwaitedOutcome& outcome = add(each.queue(), each.task());
       outcome.set_ending(v1::AwaitedOutcome::MISSING);
-      outcome.set_error("an awaited task left no record: it was deleted, or finished longer ago than keep_result");
+      outcome.set_error("an awaited task left no record: it was deleted, or its queue has not kept its result");
     }
     return cursor.missing_left == 0;
   }

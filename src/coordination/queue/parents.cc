@@ -1,6 +1,7 @@
 // The leader's decisions about tasks that await others (queues.h, awaited_tasks.h).
 #include <algorithm>
 #include <chrono>
+#include <ranges>
 
 #include "base/key_layout.h"
 #include "base/mark.h"
@@ -118,6 +119,35 @@ void Queues::add_end_of_deleted_child(const keyspace::View& view, const QueueMap
       keep_ms, command);
 }
 
+// Each task stays listed until it has its record, so a command that fails is made again.
+bool Queues::record_vanished_tasks(Command& out) {
+  bool has_written = false;
+  const auto next = awaited_.vanished_tasks() | std::views::take(out.events_left);
+  std::vector<std::string> settled;
+  for (const std::string& key : next) {
+    const PoolItemName parts = parse_item_key(key).value_or(PoolItemName());
+    const TaskName name{.queue = parts.pool, .task = parts.item};
+    const uint64_t keep_ms = settings_of(out.view, name.queue).keep_result_ms();
+    const keyspace::Namespace* const space = out.view.namespaces().of_name(name.queue);
+    const bool is_moving = space != nullptr && space->move.blocks_writes();
+    if (keep_ms == 0 || is_moving || out.view.get(key) || find_end_record(out.view, name) ||
+        backend_.is_out_of_room()) {
+      settled.push_back(key);
+      continue;
+    }
+    REACHED(queue_vanished_child_recorded);
+    const std::string record = record_key_of_task(kResultTimerPrefix, name);
+    out.builder.if_create_revision(key, Revision()).if_record_written_at(record, written_at(out.view, record));
+    add_end_record(
+        name,
+        {.ending = Ending::kCancelled, .state = v1::NO_RESULT, .keep_ms = keep_ms, .ended_at = out.view.revision()},
+        keep_ms, out.builder);
+    has_written = true;
+  }
+  for (const std::string& key : settled) awaited_.forget_vanished_task(key);
+  return has_written;
+}
+
 // While tasks of the queue run, their ends free room that was set aside, so its family is not stuck yet.
 void Queues::weigh_families(Command& out, const QueueMap::value_type& held_back) {
   const auto& [name, queue] = held_back;
@@ -125,7 +155,7 @@ void Queues::weigh_families(Command& out, const QueueMap::value_type& held_back)
   queues_.find(name)->second.weigh_at = out.now + kWeighingInterval;
   const ResultRoom::Share share = ResultRoom::share_of(out.view, backend_.cluster_quota(), name);
   if (share.bytes == 0) return;
-  awaited_.begin_weighing(share.bytes, [this, owner = share.owner](ByteView other) {
+  awaited_.begin_weighing(share.owner, share.bytes, [this, owner = share.owner](ByteView other) {
     return ResultRoom::share_of(backend_.view(), backend_.cluster_quota(), other).owner == owner;
   });
 }

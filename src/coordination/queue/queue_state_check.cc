@@ -159,10 +159,10 @@ void AwaitedTasks::check_state(StateCheck& check) const {
   check.expect_count("names", awaited_.size(), parents_by_name.size());
   for (const auto& [name, awaited] : awaited_) {
     check.expect(awaited.parents == parents_by_name[name], "{} has the wrong parents", name);
-    const bool is_finished = AwaitedName(name).is_finished(check.view());
-    check.expect(awaited.stage == (is_finished ? Awaited::Stage::kCounted : Awaited::Stage::kUnfinished),
+    const bool has_finished = is_finished(check.view(), name);
+    check.expect(awaited.stage == (has_finished ? Awaited::Stage::kCounted : Awaited::Stage::kUnfinished),
                  "the index is wrong about whether {} is finished", name);
-    if (!is_finished) continue;
+    if (!has_finished) continue;
     EndCount ended;
     bool has_failure = false;
     (void)AwaitedName(name).scan_ends(check.view(), {}, SIZE_MAX - 1, [&](ByteView task, const EndRecord& record) {

@@ -86,8 +86,14 @@ void Queues::on_event(Instant now, const keyspace::View& view, const keyspace::A
   const bool is_owner = has_prefix(key, kOwnershipKeyPrefix);
   const std::optional<PoolItemName> name = parse_item_key(is_owner ? key.substr(kOwnershipKeyPrefix.size()) : key);
   if (!name) return;
-  if (!awaited_.empty() && (!is_owner || event.is_tombstone()))
-    awaited_.on_task_changed(is_owner ? key.substr(kOwnershipKeyPrefix.size()) : key, event.is_tombstone());
+  if (!awaited_.empty() && (!is_owner || event.is_tombstone())) {
+    const bool is_by_etcd_call = applied.reply.header.kind != keyspace::CommandKind::kInternal;
+    if (!is_owner && event.is_tombstone() && is_by_etcd_call && !find_owner(view, name->pool, name->item)) {
+      awaited_.on_task_vanished(key);
+    } else {
+      awaited_.on_task_changed(is_owner ? key.substr(kOwnershipKeyPrefix.size()) : key, event.is_tombstone());
+    }
+  }
   if (!held_runs_.empty() && event.is_tombstone()) {
     if (const ByteView prefix = run_prefix_in(name->item); !prefix.empty()) release_runs(prefix);
   }
@@ -159,10 +165,14 @@ void Queues::on_record(Instant now, const keyspace::View& view, ByteView key) {
     return;
   }
   if (has_prefix(key, kResultTimerPrefix)) {
-    const std::optional<TaskName> ended =
-        awaited_.empty() ? std::nullopt : parse_task_record_key(key, kResultTimerPrefix);
-    if (ended && view.system_record(key) == nullptr)
+    const std::optional<TaskName> ended = awaited_.empty() && awaited_.vanished_tasks().empty()
+                                              ? std::nullopt
+                                              : parse_task_record_key(key, kResultTimerPrefix);
+    if (ended && view.system_record(key) == nullptr) {
       awaited_.on_task_changed(item_key(ended->queue, ended->task), false);
+    } else if (ended && !awaited_.vanished_tasks().empty()) {
+      awaited_.forget_vanished_task(item_key(ended->queue, ended->task));
+    }
     return pay_for_result(now, view, key);
   }
   std::optional<TaskName> name = parse_task_record_key(key, kAfterRecordPrefix);

@@ -102,8 +102,9 @@ class Queues {
   [[nodiscard]] Instant next_deadline() const;
   void tick(Instant now) { pacer_.tick(now); }
   [[nodiscard]] bool has_decisions() const {
-    return may_propose() && (!queues_to_plan_.empty() || !tasks_to_clean_up_.empty() || !streaks_to_record_.empty() ||
-                             may_have_no_queue_ || enqueues_.has_unknown() || are_burials_due_);
+    return may_propose() &&
+           (!queues_to_plan_.empty() || !tasks_to_clean_up_.empty() || !streaks_to_record_.empty() ||
+            may_have_no_queue_ || enqueues_.has_unknown() || are_burials_due_ || !awaited_.vanished_tasks().empty());
   }
 
   // ---- The leader's own enqueues ----
@@ -310,6 +311,8 @@ class Queues {
   [[nodiscard]] bool try_to_bury(const TaskName& name, Command& out);
   void add_end_of_deleted_child(const keyspace::View& view, const QueueMap::value_type& entry, ByteView task,
                                 CommandBuilder& command) const;
+  // Returns whether it has added a record.
+  [[nodiscard]] bool record_vanished_tasks(Command& out);
   void weigh_families(Command& out, const QueueMap::value_type& held_back);
 
   // ---- assignment_with_enqueue.cc ----

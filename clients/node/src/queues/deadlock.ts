@@ -5,10 +5,11 @@ import { Rejected } from "../errors";
 import { quoted } from "../log";
 import { now } from "../time";
 import type { Task, TaskHandler } from "./task";
-import type { TaskState } from "./task-handle";
+import type { TaskAnswer } from "./task-handle";
 
-/** Another worker gets this long to start such a task. */
+/** Another worker gets this long to come and start such a task. One that is there may only be busy, and gets longer. */
 const DEADLOCK_AFTER_MS = 15_000;
+const DEADLOCK_BESIDE_OTHERS_MS = 300_000;
 
 /**
  * Before Node.js 24, an active AsyncLocalStorage slows down every promise of the process. So a worker that starts more tasks a second than
@@ -28,7 +29,7 @@ interface Consumer {
 /** @internal */
 export interface ResultWait {
   /** Takes the newest state of the awaited task. It fails only one wait, which frees a slot for the others. */
-  check(state?: TaskState): void;
+  check(task: TaskAnswer): void;
   /** Starts the time anew, because nobody can start a task meanwhile. */
   onOutage(): void;
   end(): void;
@@ -86,11 +87,11 @@ export class ResultWaits {
     return {
       onOutage: restart,
       end: () => this.#waits.delete(wait) && restart(),
-      check: (state = "WAITING") => {
+      check: ({ state = "WAITING", workers = 0 }) => {
         const wasStuck = wait.isStuck;
         wait.isStuck = state === "WAITING" || (state === "RUNNING" && this.worker.holdsBack(`${queue}/${name}`));
         if (!wasStuck || !wait.isStuck) restart();
-        if (now() - this.#movedAt < DEADLOCK_AFTER_MS) return;
+        if (now() - this.#movedAt < (Number(workers) > 1 ? DEADLOCK_BESIDE_OTHERS_MS : DEADLOCK_AFTER_MS)) return;
         restart();
         // A wait that has outlived its task has no slot.
         const waiters = new Set([...this.#waits].map(each => each.task).filter(each => !tenureOf(each).mustStop()));

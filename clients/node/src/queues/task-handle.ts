@@ -47,6 +47,7 @@ export interface TaskAnswer {
   task?: string;
   state?: TaskState;
   worker?: string;
+  workers?: Int;
   attempts?: Int;
   error?: string;
   due_in_ms?: Int;
@@ -155,7 +156,7 @@ export class TaskHandle<Result = unknown> {
         while (latest) {
           const waitMs = Math.ceil(Math.min(ROUND_MS, deadline - now()));
           if (latest.state === "DONE" || latest.state === "DEAD" || waitMs <= 0) return latest;
-          watched?.check(latest.state);
+          watched?.check(latest);
           const body = JSON.stringify({ ...request, wait_ms: waitMs });
           latest = (await runtime.bridge.request("wait", { path: OUTCOME_PATH, body, waitMs }, signal)) as TaskAnswer | undefined;
           // A server that is short of room for waits answers at once.

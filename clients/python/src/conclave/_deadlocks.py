@@ -8,8 +8,9 @@ from ._grant import Grant
 from ._runtime import now
 from ._wire import Message, int_field
 
-# Another worker has this many seconds to start an awaited task.
+# Another worker has this many seconds to come and start an awaited task. One that is there may only be busy, and gets longer.
 PATIENCE = 15.0
+PATIENCE_BESIDE_OTHERS = 300.0
 
 
 @dataclass(frozen=True, eq=False)
@@ -54,7 +55,7 @@ class DeadlockWatch:
         if slot not in self._stuck:
             self._since = now()
         self._stuck.setdefault(slot, set()).add(wait)
-        if now() < self._since + PATIENCE:
+        if now() < self._since + (PATIENCE_BESIDE_OTHERS if int_field(task, "workers") > 1 else PATIENCE):
             return
         # A function that was left running after its time limit has no slot any more.
         running = [each.grant.task_key for each in self._stuck if not each.grant.loss()]

@@ -12,8 +12,10 @@ import java.util.Set;
 
 /** Fails a wait for a result when all slots of a worker wait for tasks that need one of those slots. */
 final class DeadlockWatch {
-  /** Another worker has this many seconds to start one of the tasks. */
+  /** Another worker has this many seconds to come and start one of the tasks. */
   private static final int PATIENCE = 15;
+  /** One that is there may only be busy. */
+  private static final int PATIENCE_BESIDE_OTHERS = 300;
 
   private static final ThreadLocal<Slot> OF_THREAD = new ThreadLocal<>();
 
@@ -67,6 +69,7 @@ final class DeadlockWatch {
       Unit here = state.equals("RUNNING") ? runner.unitOf(key) : null;
       // A task that runs in another slot of this worker is as stuck as that slot, whose own wait is then the one to fail.
       boolean isStuck = state.equals("WAITING") || here != null;
+      int patience = task.number("workers") > 1 ? PATIENCE_BESIDE_OTHERS : PATIENCE;
       synchronized (DeadlockWatch.this) {
         if (isLeft) {
           return;
@@ -77,7 +80,7 @@ final class DeadlockWatch {
           changedAt = now();
         }
         boolean hasStarted = here != null && here.thread != null;
-        if (hasStarted || !hopeful.isEmpty() || waits.size() < runner.options.capacity() || now() < changedAt + PATIENCE) {
+        if (hasStarted || !hopeful.isEmpty() || waits.size() < runner.options.capacity() || now() < changedAt + patience) {
           return;
         }
         end(wait);
@@ -85,7 +88,7 @@ final class DeadlockWatch {
       // The reason comes first, because a task's error keeps only the beginning.
       throw new RejectedException("RESULT_WAIT_DEADLOCK", "RESULT_WAIT_DEADLOCK: '" + queue + "' waits for '" + key
           + "', which cannot start; use enqueueAll with `then`, or give the awaited job its own atOnce."
-          + " All slots of their worker have waited for such results for " + PATIENCE + " s");
+          + " All slots of their worker have waited for such results for " + patience + " s");
     }
 
     /** Forgets a wait that is over, or that has lost touch with the cluster. */
