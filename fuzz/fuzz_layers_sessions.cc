@@ -50,6 +50,7 @@ void check_records(ByteView bytes) {
   check_record<TaskRecord>(bytes);
   check_record<PartResults>(bytes);
   check_record<LossRecord>(bytes);
+  check_record<OfferRecord>(bytes);
   check_record<ReleaseRecord>(bytes);
   check_record<WeightRecord>(bytes);
   check_record<BalanceRecord>(bytes);

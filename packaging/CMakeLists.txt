@@ -20,7 +20,7 @@ conclave_install_output(man/man1/conclave.1 help --man)
 set(deploy ${PROJECT_SOURCE_DIR}/deploy)
 install(FILES ${deploy}/systemd/conclave.service DESTINATION lib/systemd/system COMPONENT server)
 install(FILES ${deploy}/systemd/sysusers.conf DESTINATION lib/sysusers.d RENAME conclave.conf COMPONENT server)
-install(FILES ${deploy}/conclave.toml.example ${deploy}/alerts.yml ${deploy}/dashboard.json ${deploy}/Dockerfile
+install(FILES ${deploy}/conclave.toml.example ${deploy}/alerts.yml ${deploy}/team-alerts.yml ${deploy}/dashboard.json ${deploy}/Dockerfile
   DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave COMPONENT server)
 install(DIRECTORY ${deploy}/kubernetes ${deploy}/proxies DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave COMPONENT server)
 install(DIRECTORY ${deploy}/helm DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave COMPONENT server)

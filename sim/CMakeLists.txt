@@ -61,7 +61,7 @@ conclave_library(conclave_sim_regions
   SOURCES move/caller.cc move/check.cc move/client.cc move/mover_process.cc move/suite.cc recovery/check.cc recovery/client.cc recovery/suite.cc
     families/check.cc families/client.cc families/suite.cc families/workload.cc
     region/administrator.cc region/idle_worker_check.cc region/region.cc region/session_link.cc
-    workers/fleet.cc workers/pool_scenarios.cc workers/queue_scenarios.cc workers/suite.cc workers/worker.cc
+    workers/deploy_scenarios.cc workers/fleet.cc workers/pool_scenarios.cc workers/queue_scenarios.cc workers/suite.cc workers/worker.cc
   DEPENDS conclave_api_checks conclave_mover conclave_node conclave_raft_testing conclave_session_core conclave_sim conclave_sim_queues)
 
 find_package(nlohmann_json 3.11 REQUIRED)
@@ -115,6 +115,7 @@ if(CONCLAVE_SANITIZE)
   set(move_range --seeds 5-10 --seconds 120)
   set(families_range --seeds 5-10 --seconds 60)
   set(workers_range --seeds 1-13)
+  set(deploys_range --seeds 1-7)
   set(all_range --seeds 2-9 --seconds 15)
 else()
   set(raft_range --seeds 41-120 --seconds 60 --coverage)
@@ -135,6 +136,7 @@ else()
   set(move_range --seeds 1-200 --seconds 120 --coverage)
   set(families_range --seeds 1-200 --seconds 120 --coverage)
   set(workers_range --seeds 1-400 --coverage)
+  set(deploys_range --seeds 1-200 --coverage)
   set(all_range --seeds 1-300 --seconds 30 --coverage)
 endif()
 
@@ -247,6 +249,7 @@ simulation(families.twice families --seeds 1-2 --seconds 20 --twice)
 simulated_range(workers workers "--seeds;1-20" "${workers_range}")
 simulation(workers.probe_of_a_successor workers --seed 150)
 simulation(workers.twice workers --seeds 1-2 --twice)
+simulated_range(deploys deploys "--seeds;1-7" "${deploys_range}")
 # tests/libraries/cpp_and_python replays what this suite writes.
 simulation(vectors.twice vectors --seeds 1-2 --seconds 10 --twice)
 

@@ -229,6 +229,7 @@ int main(int argc, char** argv) {
   conclave::sim::add_move_suite();
   conclave::sim::add_families_suite();
   conclave::sim::add_workers_suite();
+  conclave::sim::add_deploys_suite();
   conclave::sim::add_world_suites();
   conclave::sim::add_raft_suites();
   conclave::sim::add_raft_graphs_suite();

@@ -8,6 +8,7 @@ import sys
 
 from addresses import Addresses
 from causes import Causes
+from deploys import Deploys, Workloads
 from families import Families
 from faults import CutOffServer, Faults
 from histories import Choice, Histories
@@ -34,10 +35,10 @@ from zones import SlowServer, Zones
 
 from harness import SKIPPED, suite
 
-__all__ = ["Addresses", "Causes", "Choice", "CutOffServer", "Families", "Faults", "Headers", "Histories", "Judge", "Keys", "Limits",
-           "Links", "Logins", "LongLinks", "Names", "Obstacles", "Operators", "Outages", "Path", "Prefetch", "Primitives", "Proxies",
-           "Refusals", "Results", "Schedules", "Settings", "Sickness", "SlowServer", "Streams", "Throughput", "Tls", "Upgrade", "Watches",
-           "Zones"]
+__all__ = ["Addresses", "Causes", "Choice", "CutOffServer", "Deploys", "Families", "Faults", "Headers", "Histories", "Judge", "Keys",
+           "Limits", "Links", "Logins", "LongLinks", "Names", "Obstacles", "Operators", "Outages", "Path", "Prefetch", "Primitives",
+           "Proxies", "Refusals", "Results", "Schedules", "Settings", "Sickness", "SlowServer", "Streams", "Throughput", "Tls", "Upgrade",
+           "Watches", "Workloads", "Zones"]
 
 
 def main():
@@ -53,7 +54,7 @@ def main():
         sys.exit(SKIPPED)
     Sickness.leave_out_what_the_language_cannot_have()
     Logins.leave_out_what_does_not_apply()
-    for scenario in Families, LongLinks, Outages, Path, Prefetch, Proxies, Refusals, Streams, Throughput:
+    for scenario in Deploys, Families, LongLinks, Outages, Path, Prefetch, Proxies, Refusals, Streams, Throughput:
         scenario.leave_out_unless_it_applies()
     suite.main(parser)
 

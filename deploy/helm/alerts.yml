@@ -199,9 +199,10 @@ groups:
   # These alerts are about the applications that use the cluster, so you may want to route them to other people.
   - name: conclave-workloads
     rules:
-      # Items that wait for the pool's --delay or --rejoin are unassigned on purpose.
+      # Items that wait for the pool's --delay, --rejoin or --start-wait are unassigned on purpose.
       - alert: ConclavePoolItemWithoutOwner
-        expr: sum by (cluster, namespace, job, pool) (conclave_pool_items_unserved{job=~"conclave.*", reason!~"delayed|kept"}) > 0
+        expr: >-
+          sum by (cluster, namespace, job, pool) (conclave_pool_items_unserved{job=~"conclave.*", reason!~"delayed|kept|start_wait"}) > 0
         for: 1m
         labels:
           severity: warning
@@ -229,13 +230,13 @@ groups:
           runbook_url: docs/operate/monitoring.md#conclavepoolworkerkeepsitems
 
       - alert: ConclaveLockWaitedForLong
-        expr: max by (cluster, namespace, job) (conclave_lock_longest_wait_seconds{job=~"conclave.*"}) > 15 * 60
+        expr: max by (cluster, namespace, job, name) (conclave_lock_longest_wait_seconds{job=~"conclave.*"}) > 15 * 60
         labels:
           severity: warning
         annotations:
           summary: >-
             A client of {{ with $labels.cluster }}{{ . }}/{{ end }}{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
-            has waited {{ $value | humanizeDuration }} for a lock.
+            has waited {{ $value | humanizeDuration }} for a lock{{ with $labels.name }} of the namespace {{ . }}{{ end }}.
           runbook_url: docs/operate/monitoring.md#conclavelockwaitedforlong
 
       - alert: ConclaveElectionWithoutLeader

@@ -106,6 +106,10 @@ void add_layers_suite() {
                                "queue_assigning_enqueue_unknown", "session_decision_left_out",
                                // This suite has no schedules. The schedules suite demands these marks.
                                "schedule_fired", "schedule_reset", "schedule_run_dropped", "schedule_waits_for_clocks",
+                               // This suite has no tasks that await others, and no delay of over 30 days.
+                               "queue_dead_task_copied", "queue_deleted_child_recorded", "queue_family_too_large",
+                               "queue_parent_buried", "queue_parent_started", "queue_vanished_child_recorded",
+                               "timer_extended",
                                // This suite moves no namespace.
                                "move_holder_asked", "move_waiter_ended", "move_waits_for_pool_delay"};
   suite.default_last_seed = 60;

@@ -41,7 +41,16 @@ void FamilyCheck::expect(bool is_true, const Family& family, std::string_view ot
   if (!is_true && violation_.empty()) violation_ = fmt::format("the parent {} {}", family.name, otherwise);
 }
 
+void FamilyCheck::note_deletion(const std::string& child, LeaseId worker) {
+  deletions_.emplace_back(child.substr(0, child.find(':')), worker);
+}
+
 void FamilyCheck::check_starts(const keyspace::View& view) {
+  std::erase_if(deletions_, [&](const auto& deletion) {
+    if (view.lease(deletion.second)) return false;
+    may_lack_record_.insert(deletion.first);
+    return true;
+  });
   for (const Family::Fate fate : {Family::Fate::kCalm, Family::Fate::kBrief}) {
     const std::string owned = coordination::ownership_key(queue_of_parent(fate), {});
     for (const keyspace::KeyValue& owner : keys_with_prefix(view, owned)) {
@@ -63,7 +72,8 @@ void FamilyCheck::check_deaths(const keyspace::View& view) {
     for (const keyspace::KeyValue& dead : keys_with_prefix(view, item_key(queue, {}))) {
       const Family family = Family::of_parent(dead.value);
       const std::string error = coordination::task_record(view, queue, dead).error;
-      expect(family.is_disturbed() && !family.runs_after_failures, family, "has died without a reason: " + error);
+      const bool may_die = family.is_disturbed() || (may_lack_record_.contains(family.name) && error.contains("left no record"));
+      expect(may_die && !family.runs_after_failures, family, "has died without a reason: " + error);
       expect(error.contains(family.name + ':'), family, "has died of an error that names no child: " + error);
       expect(copies.contains(dead.value), family, "has died, and the queue for that has no copy");
       if (deaths_.try_emplace(family.name, dead.create).second) ++counts_["parents that died"];
@@ -89,7 +99,8 @@ void FamilyCheck::check_outcomes(const Family& family, const v1::OutcomeList& li
     const std::string& task = outcome.task();
     if (std::ranges::count(task, ':') == 1) ++children;
     ++counts_[fmt::format("children read as {}", v1::AwaitedOutcome::Ending_Name(outcome.ending()))];
-    expect(outcome.ending() == v1::AwaitedOutcome::DONE || may_see_failure, family, "has read that " + outcome.error());
+    const bool is_excused = outcome.ending() == v1::AwaitedOutcome::MISSING && may_lack_record_.contains(family.name);
+    expect(outcome.ending() == v1::AwaitedOutcome::DONE || may_see_failure || is_excused, family, "has read that " + outcome.error());
     if (outcome.ending() == v1::AwaitedOutcome::MISSING) continue;
     expect(task.starts_with(family.name + ':') && names.insert(task).second, family, "has read too much: " + task);
     // Only the first child is ever deleted by its worker's transaction.

@@ -1,10 +1,12 @@
 // Checks tasks that await others (docs/internals/safety.md). A restore takes back what clients have seen, so this
-// remembers nothing: a family's name says what may happen to it, and its parent's value how many children it has.
+// remembers little: a family's name says what may happen to it, and its parent's value how many children it has.
 #pragma once
 
 #include <cstdint>
 #include <map>
+#include <set>
 #include <string>
+#include <utility>
 #include <utility>
 #include <vector>
 
@@ -57,12 +59,18 @@ class FamilyCheck {
 
   [[nodiscard]] const std::string& violation() const { return violation_; }
 
+  // A worker deletes its child by a transaction. If that worker's session ends before the leader has recorded the child's
+  // end, the child counts as missing.
+  void note_deletion(const std::string& child, LeaseId worker);
+
  private:
   void expect(bool is_true, const Family& family, std::string_view otherwise);
 
   const std::string space_;
   std::map<std::string, uint64_t>& counts_;
   std::map<std::string, Revision> deaths_;  // only for the counts
+  std::vector<std::pair<std::string, LeaseId>> deletions_;  // by family, while the worker's session lasts
+  std::set<std::string> may_lack_record_;
   std::string violation_;
 };
 

@@ -115,6 +115,7 @@ void FamilyClient::work_on_child(Instant now, Region& region, const client::Pool
     (void)session_->submit_queue_request(now, std::move(request));
   }
   if (!task.name.ends_with(":0") || random_.coin()) return end_task(now, task, true);
+  check_.note_deletion(task.name, LeaseId(session_->id()));
   etcdserverpb::TxnRequest txn;
   etcdserverpb::Compare& guard = *txn.add_compare();
   guard.set_key(owner);

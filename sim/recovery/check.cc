@@ -66,6 +66,9 @@ void RecoveryCheck::check_state(Instant now, const keyspace::Keyspace& state) {
   for (const auto& [key, holding] : holdings_) {
     if (now >= holding.blocked_until) continue;
     if (const std::optional<keyspace::KeyValue> held = view.get(key); held && held->create == holding.token) continue;
+    // The operator of the suite `families` deletes tasks under their workers, and nobody can get such a task again.
+    const bool is_of_family = key.starts_with(kOwnershipKeyPrefix) && key.contains(':');
+    if (is_of_family && !view.get(key.substr(kOwnershipKeyPrefix.size()))) continue;
     violate(fmt::format("{} was freed {} ms too early", key, to_milliseconds(holding.blocked_until - now)));
   }
 }

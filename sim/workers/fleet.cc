@@ -43,6 +43,9 @@ void Fleet::step() {
   region_->step();
   if (const std::string why = region_->work_violation(); !why.empty()) require(false, why);
   for (FleetWorker& worker : workers_) worker.step(now_, *region_);
+  for (const Check& violation : invariants_) {
+    if (const std::string why = violation(); !why.empty()) require(false, why);
+  }
 }
 
 void Fleet::run_for(Duration time) {

@@ -7,6 +7,8 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
+#include <vector>
 
 #include "base/random.h"
 #include "sim/region/region.h"
@@ -33,6 +35,8 @@ class Fleet final : private env::Clock {
   using Check = std::function<std::string()>;
   void require_for(Duration time, const Check& violation);
   void require_within(Duration time, const Check& violation);
+  // From now on, `violation` is asked in every step.
+  void require_always(Check violation) { invariants_.push_back(std::move(violation)); }
   void require(bool holds, const std::string& violation);
   // Cuts off or crashes each voter in turn, so the leader changes at least once.
   // Returns whether the servers have restarted.
@@ -62,6 +66,7 @@ class Fleet final : private env::Clock {
   const Instant began_{std::chrono::seconds(1000)};
   Instant now_ = began_;
   std::deque<FleetWorker> workers_;
+  std::vector<Check> invariants_;
   std::optional<Region> region_;
 };
 

@@ -1,4 +1,4 @@
-// The scenarios of the suite `workers`. Each draws its sizes and times from the fleet's seed.
+// The scenarios of the suites `workers` and `deploys`. Each draws its sizes and times from the fleet's seed.
 #pragma once
 
 #include "sim/workers/fleet.h"
@@ -16,6 +16,19 @@ void stuck_worker_in_a_pool(Fleet& fleet);
 void poison_in_a_pool(Fleet& fleet);
 // With weights that have a heavy tail, the pool comes to rest at its pace, and with even loads.
 void weights_in_a_pool(Fleet& fleet);
+
+// ---- deploy_scenarios.cc, for the suite `deploys`. In all of them, no item ever has two owners. ----
+// In a rolling deploy, a scale-up and a scale-down of workers that prepare, no item is unserved for over 0.25 s.
+void deploy_without_a_gap(Fleet& fleet);
+// Workers that prepare and others that do not come, end and crash while the leader changes. All items end up served.
+void deploy_through_faults(Fleet& fleet);
+// A release whose preparing fails or hangs takes no item from a worker that stays, and holds up none that ends.
+void release_that_cannot_prepare(Fleet& fleet);
+// Beside a process that crashes in a loop under new names, nine tenths of the items are served after its third crash.
+// A newcomer has its share within 10 s, or within two minutes on that host.
+void crash_loop(Fleet& fleet);
+// With a wait at the start, workers that come within it get each item once.
+void cold_start(Fleet& fleet);
 
 // ---- queue_scenarios.cc ----
 // Beside one or two broken or flapping workers, no task dies.

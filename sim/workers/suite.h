@@ -5,5 +5,7 @@
 namespace conclave::sim {
 
 void add_workers_suite();
+// The suite `deploys` runs the scenarios in which the workers of a pool come and go.
+void add_deploys_suite();
 
 }  // namespace conclave::sim

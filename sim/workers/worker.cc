@@ -12,6 +12,7 @@ void FleetWorker::step(Instant now, Region& region) {
     link_.disconnect(now, *session_);
     session_.reset();
     jobs_.clear();
+    preparations_.clear();
     has_served_ = false;
     trace_(traits.name + " dies");
     starts_at_ = now + std::exchange(pause_, std::nullopt).value_or(random_.between(Duration(), 2 * kTtl));
@@ -28,7 +29,42 @@ void FleetWorker::step(Instant now, Region& region) {
     if (job.second.ends_at <= now) report(now, job.first, job.second);
     return job.second.ends_at <= now;
   });
+  answer_offers(now, region);
   link_.send_requests(now, *session_);
+}
+
+void FleetWorker::answer_offers(Instant now, Region& region) {
+  for (auto& [name, preparation] : preparations_) {
+    const bool is_answered = preparation.answer != nullptr && !preparation.answer->responses.empty();
+    if (is_answered || now < preparation.offered_at + traits.load_time ||
+        now < preparation.answered_at + std::chrono::milliseconds(500))
+      continue;
+    if (preparation.answer != nullptr) preparation.answer->cancel();
+    v1::AnswerOffer answer;
+    answer.set_pool(kFleetPool);
+    answer.set_item(name);
+    answer.set_offer(preparation.number);
+    if (traits.is_broken) answer.set_error(kOwnFailure);
+    preparation.answer =
+        region.call(random_.below(Region::kVoters), "/conclave.v1.Pools/Prepared", answer.SerializeAsString());
+    preparation.answered_at = now;
+  }
+}
+
+std::vector<std::string> FleetWorker::items(Instant now, bool only_loaded) const {
+  std::vector<std::string> names;
+  for (const auto& [name, job] : jobs_) {
+    if (session_->is_safe(now) && (!only_loaded || (!job.fails && job.loaded_at <= now))) names.push_back(name);
+  }
+  return names;
+}
+
+Instant FleetWorker::oldest_offer_at() const {
+  Instant oldest = kNever;
+  for (const auto& [name, preparation] : preparations_) {
+    if (preparation.answer == nullptr) oldest = std::min(oldest, preparation.offered_at);
+  }
+  return oldest;
 }
 
 void FleetWorker::begin_to_end() {
@@ -49,11 +85,14 @@ void FleetWorker::begin_session(Instant now) {
   if (session_ != nullptr) link_.disconnect(now, *session_);
   client::SessionCoreOptions options{.id = static_cast<int64_t>(random_.next() >> 1 | 1), .ttl = kTtl};
   options.secret = fmt::format("{:016x}", random_.next());
+  options.description = traits.host;
   session_ = std::make_unique<client::SessionCore>(std::move(options), now);
   trace_(traits.name + " opens a session");
   if (traits.is_flapping) dies_at_ = now + random_.between(Duration(std::chrono::seconds(2)), kTtl);
   registration_.reset();
   items_ = {};
+  offers_ = {};
+  preparations_.clear();
   jobs_.clear();
   reports_.clear();
 }
@@ -72,6 +111,7 @@ void FleetWorker::register_for_work(Instant now) {
   serve.set_worker(traits.name);
   serve.set_capacity(traits.capacity);
   serve.set_if_free(has_served_);
+  serve.set_prepares(traits.prepares);
   registration_ = session_->serve(now, std::move(serve));
 }
 
@@ -94,10 +134,20 @@ void FleetWorker::handle(Instant now, const client::SessionEvent& event) {
       trace_(
           fmt::format("{} {} {}, after {} attempts", traits.name, fails ? "fails" : "gets", item.name, item.attempts));
       const Instant done_at = traits.takes_tasks ? now + traits.task_time : kNever;
-      jobs_[item.name] = {.token = item.token, .ends_at = fails ? now + traits.failure_time : done_at, .fails = fails};
+      offers_.take(item.name);
+      const auto prepared = preparations_.extract(item.name);
+      jobs_[item.name] = {.token = item.token,
+                          .ends_at = fails ? now + traits.failure_time : done_at,
+                          .fails = fails,
+                          .loaded_at = (prepared ? prepared.mapped().offered_at : now) + traits.load_time};
     } else if (const auto job = jobs_.find(item.name); job != jobs_.end()) {
       job->second.ends_at = std::min(job->second.ends_at, now + traits.stop_time);
     }
+  }
+  for (const auto& [is_withdrawn, offer] : offers_.apply_update(updated->items)) {
+    trace_(fmt::format("{} is {} {}", traits.name, is_withdrawn ? "no longer offered" : "offered", offer.item()));
+    preparations_.erase(offer.item());
+    if (!is_withdrawn) preparations_[offer.item()] = {.number = offer.token(), .offered_at = now};
   }
 }
 

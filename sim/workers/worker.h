@@ -8,8 +8,10 @@
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "base/random.h"
+#include "client/core/offers.h"
 #include "client/core/owned_items.h"
 #include "client/core/session_core.h"
 #include "sim/region/session_link.h"
@@ -35,6 +37,9 @@ class FleetWorker {
     Duration stop_time = std::chrono::milliseconds(50);  // from a recall until the item is given back
     Duration task_time = std::chrono::seconds(1);
     Duration failure_time{};
+    std::string host{};
+    Duration load_time{};   // from a grant until the item is served, less the time for which it was prepared
+    bool prepares = false;  // a broken worker answers each offer with an error
   };
 
   using Trace = std::function<void(const std::string& line)>;
@@ -55,6 +60,10 @@ class FleetWorker {
   // Returns the items or tasks that it has and is not going to fail.
   [[nodiscard]] size_t working_on() const;
   [[nodiscard]] size_t stopping() const;
+  // Returns the items that its process may be working on, or only those that it has also loaded.
+  [[nodiscard]] std::vector<std::string> items(Instant now, bool only_loaded) const;
+  // Returns when the oldest of the offers came that it has not answered.
+  [[nodiscard]] Instant oldest_offer_at() const;
   [[nodiscard]] uint64_t done_count() const { return done_count_; }
   [[nodiscard]] uint64_t failure_count() const { return failure_count_; }
 
@@ -65,11 +74,19 @@ class FleetWorker {
     int64_t token = 0;
     Instant ends_at = kNever;
     bool fails = false;
+    Instant loaded_at{};
+  };
+  struct Preparation {
+    int64_t number = 0;
+    Instant offered_at{};
+    Instant answered_at = Instant::min();
+    std::shared_ptr<RegionCall> answer{};
   };
 
   void begin_session(Instant now);
   void register_for_work(Instant now);
   void handle(Instant now, const client::SessionEvent& event);
+  void answer_offers(Instant now, Region& region);
   void report(Instant now, const std::string& name, const Job& job);
 
   Random random_;
@@ -82,6 +99,8 @@ class FleetWorker {
   bool has_served_ = false;  // in this process
   std::optional<client::OperationId> registration_;
   client::OwnedItems items_;
+  client::Offers offers_;
+  std::map<std::string, Preparation> preparations_;
   std::map<std::string, Job> jobs_;
   std::map<client::OperationId, std::pair<std::string, int64_t>> reports_;
   uint64_t done_count_ = 0;

@@ -10,7 +10,7 @@ conclave_library(conclave_api
     etcd/claims.cc etcd/election.cc etcd/kv.cc etcd/lease.cc
     cluster/server_calls.cc etcd/lock.cc etcd/maintenance.cc etcd/range.cc etcd/snapshot.cc etcd/snapshot_frame.cc etcd/watch.cc json/json.cc
     monitoring/claim_history.cc monitoring/diagnose.cc
-    methods.cc monitoring/http.cc monitoring/longest_wait.cc monitoring/metrics_text.cc admission/accounts.cc namespaces/description.cc
+    methods.cc monitoring/http.cc monitoring/claim_census.cc monitoring/metrics_text.cc admission/accounts.cc namespaces/description.cc
     admission/fair_writes.cc admission/limiter.cc native/inspection.cc service.cc
     monitoring/grpc_services.cc monitoring/chart_samples.cc namespaces/namespace_calls.cc native/groups.cc native/key_usage.cc
     native/session_adoptions.cc native/session_stream_calls.cc native/session_streams.cc native/sessions.cc native/sessions_host.cc

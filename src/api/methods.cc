@@ -265,6 +265,8 @@ std::vector<Method> make_methods() {
        needs::or_monitor<needs::read_below<&v1::ListItems::pool>>, kExempt, kReadOnly},
       {"/conclave.v1.Pools/Move", inspection<coordination::kMoveItem>, needs::write_below<&v1::MoveItem::pool>,
        kCoordination},
+      {"/conclave.v1.Pools/Prepared", inspection<coordination::kAnswerOffer>,
+       needs::write_below<&v1::AnswerOffer::pool>, kCoordination},
       {"/conclave.v1.Pools/Drain", inspection<coordination::kDrainWorker>, needs::write_below<&v1::DrainWorker::pool>,
        kCoordination},
 

@@ -19,6 +19,8 @@ inline constexpr uint64_t kEndRecordsFeatureLevel = 13;
 inline constexpr uint64_t kMergedEntriesFeatureLevel = 13;
 // From this level on, a task can await others or be delayed for 400 days, and a queue can have `on_dead`.
 inline constexpr uint64_t kAwaitingTasksFeatureLevel = 13;
+// From this level on, a worker's record can say that it prepares items, and it gets offers.
+inline constexpr uint64_t kOffersFeatureLevel = 13;
 
 // The floor, which is the highest level of the previous release. Only replay and the decoders deal with lower levels.
 inline constexpr uint64_t kFeatureLevelMin = 12;

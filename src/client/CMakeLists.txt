@@ -1,6 +1,6 @@
 # The session state machine has no IO, so that the simulator can run it too.
 conclave_library(conclave_session_core
-  SOURCES core/observed_elections.cc core/owned_items.cc core/session_core.cc core/session_operations.cc
+  SOURCES core/observed_elections.cc core/offers.cc core/owned_items.cc core/session_core.cc core/session_operations.cc
   DEPENDS conclave_base conclave_native_proto)
 target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/include)
 
@@ -12,7 +12,7 @@ conclave_library(conclave_client
     group/group_watch.cc kv.cc names.cc periodic/period_record.cc session/session.cc session/session_manager.cc
     session/session_stream.cc transport/cluster_choice.cc transport/cluster_discovery.cc work/pool.cc
     session/io.cc transport/inquiry.cc transport/unary_caller.cc work/consumer.cc work/enqueue.cc work/task_result.cc work/queue.cc
-    work/worker.cc work/working_session.cc
+    work/router.cc work/worker.cc work/working_session.cc
     callbacks/callback_thread.cc callbacks/stop_requests.cc
     keys/key_watch.cc keys/prefixes.cc transport/address_learner.cc transport/checked_channel.cc transport/server_list.cc
     session/watch_stream.cc session/side_calls.cc transport/history_check.cc work/schedule.cc transport/password_file.cc

@@ -11,7 +11,7 @@ import { readNames } from './lists.js';
 import { lockColumns, readContendedLocks } from './locks.js';
 import { fieldsOfLine, readLog } from './log.js';
 import { keptMsFor } from './pace.js';
-import { poolColumns, unowned } from './pools.js';
+import { poolColumns, unserved } from './pools.js';
 import { queueColumns } from './queues.js';
 import { scopeName, scopePrefix } from './scope.js';
 import { serversPanel } from './servers.js';
@@ -42,7 +42,7 @@ export async function overviewPage() {
 		h('div.columns',
 			excerpt('Locks with waiters', 'locks', locks, lockColumns, (lock) => toNumber(lock.owner?.age_ms), { waited: 'yes', sort: '-age' }),
 			excerpt('Queues', 'queues', queues, queueColumns.slice(0, 4), queueUrgency),
-			excerpt('Pools', 'pools', pools, poolColumns, unowned),
+			excerpt('Pools', 'pools', pools, poolColumns, unserved),
 			log && panel('Recent events', link(addressOf('log'), 'View log'), answered(log, recentEvents))),
 	];
 	return { command: command('doctor'), content };

@@ -26,11 +26,13 @@ const WHY_UNSERVED = {
 	HELD_BACK: 'held back after three failures in a row',
 	NOT_SERVABLE: 'invalid name, or too many items',
 	BEING_LOOKED_AT: 'this server is still loading the pool',
+	OWNER_AWAY: 'its owner is away',
+	START_WAIT: 'waiting for more workers',
 };
 
 /** @type {Column<Pool>[]} */
 export const poolColumns = [
-	['State', poolState, 'text', (pool) => -unowned(pool)],
+	['State', poolState, 'text', (pool) => -unserved(pool)],
 	['Items', (pool) => count(pool.items), 'number', (pool) => toNumber(pool.items)],
 ];
 
@@ -41,7 +43,7 @@ export async function poolsPage(query) {
 	const list = listPanel('All pools', pools, {
 		noun: 'pool',
 		key: 'name',
-		totals: (rows) => [plural(sum(rows, (pool) => pool.items), 'item'), `${count(sum(rows, unowned))} unassigned`],
+		totals: (rows) => [plural(sum(rows, (pool) => pool.items), 'item'), `${count(sum(rows, unserved))} unserved`],
 		columns: [nameColumn(), ...(name ? poolColumns.slice(1) : poolColumns)],
 	});
 	const past = name && await timelinePanel('History', { name, kind: 'item' }, (item) => item.slice(name.length + 1));
@@ -49,16 +51,21 @@ export async function poolsPage(query) {
 }
 
 /** @param {Pool} pool */
-export function unowned({ unserved = [] }) {
-	return sum(unserved, ({ items }) => items);
+export function unserved(pool) {
+	return sum(pool.unserved ?? [], ({ items }) => items);
+}
+
+/** @param {Pool} pool */
+function unowned(pool) {
+	return unserved(pool) - toNumber(pool.unserved?.find(({ why }) => why === 'OWNER_AWAY')?.items);
 }
 
 /** @param {Pool} pool */
 function poolState(pool) {
 	if (pool.settings?.ends) return mark('note', 'being deleted');
 	if (!pool.items) return mark('note', 'no items');
-	return mark(unowned(pool) || pool.set_aside || pool.late ? 'warning' : 'good', [
-		unowned(pool) ? `${count(unowned(pool))} unassigned` : 'all assigned', pool.asked_back && `, ${count(pool.asked_back)} moving`,
+	return mark(unserved(pool) || pool.set_aside || pool.late ? 'warning' : 'good', [
+		unserved(pool) ? `${count(unserved(pool))} unserved` : 'all served', pool.asked_back && `, ${count(pool.asked_back)} moving`,
 		pool.set_aside && ', workers set aside', pool.late && ', workers late',
 	]);
 }
@@ -67,10 +74,11 @@ function poolState(pool) {
 async function poolDetail(name, query) {
 	const pool = await read('/v1/pool/describe', { name });
 	if (pool instanceof ApiError) return detailPanel(name, answered(pool, () => null));
-	const unsettledCount = unowned(pool) + toNumber(pool.asked_back);
-	const [items, unsettled] = await Promise.all([
+	const unsettledCount = unserved(pool) + toNumber(pool.asked_back) + toNumber(pool.offered);
+	const [items, unsettled, failed] = await Promise.all([
 		readList('items', { pool: name }, { prefix: query.item, after: query.items_after }),
 		unsettledCount > 0 && read('/v1/pool/items', { pool: name, unsettled: true, count: UNSETTLED_ROWS_MAX }),
+		read('/v1/pool/items', { pool: name, failed: true, count: UNSETTLED_ROWS_MAX }),
 	]);
 	const isNarrowed = query.item || query.items_after;
 	const all = itemsPerCell(pool) > 1 ? undefined : unlessRefused(isNarrowed ? await readList('items', { pool: name }) : items);
@@ -79,15 +87,17 @@ async function poolDetail(name, query) {
 			Items: count(pool.items),
 			Workers: count(pool.workers?.length),
 			Moving: quietZero(pool.asked_back),
-			Unassigned: warnUnlessZero(unowned(pool)),
+			Preparing: pool.offered && count(pool.offered),
+			Unserved: warnUnlessZero(unserved(pool)),
 			Pace: pool.moves_per_minute ? `${plural(pool.moves_per_minute, 'move')}/min` : undefined,
 		}),
 		troubleSection('Workers set aside', pool.set_aside, 'Items failed in a row', 'Last item'),
 		troubleSection('Late workers', pool.late, 'Items not given back', 'Last item'),
 		h('div.map', shardMap(pool, all?.next ? undefined : all?.rows)),
 		unsettled && answered(unsettled, ({ items: rows = [] }) => [
-			subheading('Moving or unassigned'), table(rows, 'item', itemColumns(pool)), remainder(rows.length, unsettledCount),
+			subheading('Moving or unserved'), table(rows, 'item', itemColumns(pool)), remainder(rows.length, unsettledCount),
 		]),
+		answered(failed, ({ items: rows }) => rows && [subheading('Recent errors'), table(rows, 'item', itemColumns(pool))]),
 		listSection('Items', items, {
 			id: 'items', noun: 'item', key: 'item', prefix: 'item', columns: itemColumns(pool),
 			words: ({ item, worker, error }) => [item, worker, error],
@@ -119,22 +129,24 @@ function shardMap(pool, items) {
 }
 
 /** @param {PoolWorker} worker */
-function workerName({ name, session, weight = 1, is_drained: isDrained, has_left: hasLeft, lacks_permission: lacksPermission }) {
+function workerName({ name, session, weight = 1, ...worker }) {
 	return [
 		sessionLink(session, name),
-		badges(weight > 1 && `weight ${weight}`, isDrained && 'drained', hasLeft && 'left', lacksPermission && 'no permission'),
+		badges(weight > 1 && `weight ${weight}`, worker.is_away && 'away', worker.probation_ms && 'on probation',
+			worker.is_drained && 'drained', worker.has_left && 'left', worker.lacks_permission && 'no permission'),
 	];
 }
 
 /** @param {Pool} pool */
-function reasons({ unserved = [] }) {
-	return unserved.map(({ why, items }) => h('div.muted', `${plural(items, 'item')}: ${WHY_UNSERVED[why] ?? why}`));
+function reasons(pool) {
+	const counts = pool.unserved?.filter(({ why }) => why !== 'OWNER_AWAY');
+	return counts?.map(({ why, items }) => h('div.muted', `${plural(items, 'item')}: ${WHY_UNSERVED[why] ?? why}`));
 }
 
 /** @param {Item} item */
-function itemState({ worker, next, late, why = '', for_ms: waitMs }) {
-	if (!worker) return mark('warning', [WHY_UNSERVED[why] ?? why, waitMs && ` (${duration(waitMs)} left)`]);
-	if (!next) return muted('assigned');
+function itemState({ worker, next, late, why, for_ms: waitMs, offered_to: offeredTo }) {
+	if (why) return mark('warning', [WHY_UNSERVED[why] ?? why, waitMs && ` (${duration(waitMs)} left)`]);
+	if (!next) return offeredTo ? mark('note', `being prepared by ${offeredTo}`) : muted('assigned');
 	const text = next === '-' ? 'being recalled' : `moving to ${next}`;
 	return late ? mark('warning', `${text}, not released for over a minute`) : mark('note', text);
 }

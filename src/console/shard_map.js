@@ -6,7 +6,7 @@ import { age, count, plural, toNumber } from './format.js';
 
 const ITEM_CELLS_MAX = 2000;
 const BLOCKS_MAX = 500;
-const STATE_NAMES = { owned: 'assigned', moving: 'moving', unowned: 'unassigned' };
+const STATE_NAMES = { owned: 'assigned', moving: 'moving', unowned: 'unserved' };
 
 /** @param {Pool} pool */
 export function itemsPerCell(pool) {
@@ -27,14 +27,15 @@ export function cellsOf(pool, worker, items) {
 	const isNameShared = pool.workers?.some((other) => other !== worker && other.name === worker.name);
 	if (items && !isNameShared) return itemCells(items.filter((item) => (item.worker ?? '') === worker.name));
 	const moving = toNumber(worker.asked_back);
-	return h('div.cells', blocks(pool, worker.name ? 'owned' : 'unowned', toNumber(worker.items) - moving), blocks(pool, 'moving', moving));
+	const state = worker.name && !worker.is_away ? 'owned' : 'unowned';
+	return h('div.cells', blocks(pool, state, toNumber(worker.items) - moving), blocks(pool, 'moving', moving));
 }
 
 /** Cells are not in the tab order, because the table of items offers the same to the keyboard. @param {Item[]} items */
 function itemCells(items) {
 	const { page, query } = currentAddress();
 	return h('div.cells', items.map((item) => {
-		const state = item.worker ? (item.next ? 'moving' : 'owned') : 'unowned';
+		const state = item.why ? 'unowned' : (item.next ? 'moving' : 'owned');
 		const title = `${item.item}: ${STATE_NAMES[state]}${item.worker ? `, token ${item.token}, for ${age(item)}` : ''}`;
 		const href = addressOf(page, { ...query, item: item.item, items_text: '', items_page: '' });
 		return h(`a.cell.${state}`, { key: item.item, href, title, tabindex: '-1', 'aria-current': item.item === query.item });

@@ -13,6 +13,7 @@ conclave_library(conclave_coordination
     common/stream_registry.cc session/withdrawals.cc coordinator.cc common/timer_record.cc timer/timers.cc
     claims/holders.cc move/copy_calls.cc move/prefix_calls.cc move/step_call.cc move/transitions.cc
     schedule/firing.cc schedule/schedule_calls.cc schedule/schedule_description.cc schedule/schedule_records.cc schedule/schedules.cc
+    pool/answer_offer_call.cc pool/offers.cc pool/probation.cc
     pool/failures.cc pool/placement.cc pool/pool_upkeep.cc pool/tune_call.cc work/worker_failures.cc work/balance_records.cc
     work/failure_streak.cc schedule/runs.cc inspection/break_call.cc work/away_marks.cc queue/wait_reason.cc
     work/large_entry.cc queue/pass_call.cc inspection/team_sessions.cc work/declaration.cc work/task_attachments.cc work/item_errors.cc

@@ -285,6 +285,9 @@ size_t Coordinator::waiters_below(const std::string& prefix) const {
 size_t Coordinator::waiters() const {
   return impl_->claims.waiting();
 }
+const Elections& Coordinator::elections() const {
+  return impl_->elections.elections();
+}
 const Pools& Coordinator::pools() const {
   return impl_->pools.pools();
 }

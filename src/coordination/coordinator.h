@@ -22,6 +22,7 @@
 
 namespace conclave::coordination {
 
+class Elections;
 class Pools;
 class Queues;
 class Timers;
@@ -88,6 +89,7 @@ class Coordinator {
   [[nodiscard]] size_t waiters() const;                // the number of waiting claims of attached sessions
   // Counts the waiting claims and the candidates of attached sessions whose keys begin with `prefix`.
   [[nodiscard]] size_t waiters_below(const std::string& prefix) const;
+  [[nodiscard]] const Elections& elections() const;
   [[nodiscard]] const Pools& pools() const;
   [[nodiscard]] const Queues& queues() const;
   [[nodiscard]] const Timers& timers() const;

@@ -98,6 +98,10 @@ std::string describe_unserved(v1::Unserved why) {
       return "reserved for a worker that may return";
     case v1::HELD_BACK:
       return "held back after three failures in a row";
+    case v1::OWNER_AWAY:
+      return "the worker has lost its connection";
+    case v1::START_WAIT:
+      return "waiting for more workers";
     case v1::NOT_SERVABLE:
       return "invalid name, or too many items";
     default:
@@ -106,16 +110,20 @@ std::string describe_unserved(v1::Unserved why) {
 }
 
 std::string describe_item(const v1::PoolItem& item) {
+  if (item.why() == v1::OWNER_AWAY) return describe_unserved(item.why());
   std::string state = item.worker().empty() ? describe_unserved(item.why()) : "owned";
+  if (!item.offered_to().empty()) state = "being prepared by " + item.offered_to();
   if (!item.next().empty()) state = item.next() == "-" ? "recalled" : "moving to " + item.next();
   return item.late() ? state + ", for more than a minute" : state;
 }
 
 const char* describe_worker(const v1::PoolDescription& pool, const v1::WorkerDescription& worker) {
+  if (worker.is_away()) return "away";
   if (worker.has_left()) return "left";
   if (std::ranges::count(pool.set_aside(), worker.session(), &v1::WorkerTrouble::session) > 0) return "set aside";
   if (worker.lacks_permission()) return "no permission";
-  return worker.is_drained() ? "drained" : "serving";
+  if (worker.is_drained()) return "drained";
+  return worker.probation_ms() > 0 ? "on probation" : "serving";
 }
 
 std::string describe_failing_queue(std::string_view queue, int64_t failing_for_ms) {

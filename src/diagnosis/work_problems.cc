@@ -99,11 +99,12 @@ Problems pool_problems(const v1::PoolDescription& pool) {
                        permission_remedy(pool.name())));
       continue;
     }
-    problems.push_back(make_problem(subject, why == v1::DELAYED || why == v1::KEPT ? kNote : kWarning,
-                                    "items_without_owner",
-                                    fmt::format("the pool '{}' has {} without an owner: {}", pool.name(),
-                                                format_count(count.items(), "item"), describe_unserved(why)),
-                                    unserved_remedy(pool.name(), why)));
+    problems.push_back(make_problem(
+        subject, why == v1::DELAYED || why == v1::KEPT || why == v1::START_WAIT ? kNote : kWarning,
+        "items_without_owner",
+        fmt::format("the pool '{}' has {} {}: {}", pool.name(), format_count(count.items(), "item"),
+                    why == v1::OWNER_AWAY ? "that nobody serves" : "without an owner", describe_unserved(why)),
+        unserved_remedy(pool.name(), why)));
   }
   return problems;
 }

@@ -9,7 +9,7 @@ conclave_library(conclave_net
     loop/loop.cc loop/timer_heap.cc peer/peer_frame.cc peer/peer_links.cc
     http/request_head.cc http2/frame_allocator.cc peer/peer_sender.cc server.cc tcp/address.cc tcp/dialer.cc tcp/name_lookups.cc
     tcp/tcp_listener.cc tcp/unix_socket.cc tls/certificates.cc
-    tcp/tcp.cc tls/tls.cc tls/tls_socket.cc
+    tcp/tcp.cc tls/tls.cc tls/workload_identity.cc tls/tls_socket.cc
     http2/http2_server.cc grpc/status_reason.cc tls/renewable_tls.cc answer_budget.cc
   DEPENDS conclave_base conclave_env)
 target_compile_definitions(conclave_net PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED)

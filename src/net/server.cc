@@ -354,10 +354,11 @@ void Connection::count_certificate() {
 }
 
 void Connection::on_connected() {
-  count_certificate();
-  server_.record_handshake(*this, true);
   CertificateNames names = socket_->tls()->remote_names();
-  certificate_name_ = std::move(names.common_name);
+  // A workload's certificate is always about to expire, and its agent renews it.
+  if (!names.is_workload) count_certificate();
+  server_.record_handshake(*this, true);
+  certificate_name_ = std::move(names.user);
   identity_.certificate_name = certificate_name_;
   const auto& is_member_name = server_.options().is_member_name;
   identity_.is_member =

@@ -24,7 +24,7 @@ namespace {
 // server, or with the feature level.
 constexpr auto kRoutineRecords = std::to_array<std::string_view>(
     {coordination::kQueueSequencerRecordKey, coordination::kTimerRecordPrefix, coordination::kClockRecordKey,
-     coordination::kConsumerRecordPrefix, "away/", "enqueued/", keyspace::kOwnerRecordPrefix,
+     coordination::kConsumerRecordPrefix, "away/", "offer/", "enqueued/", keyspace::kOwnerRecordPrefix,
      keyspace::kSessionUserRecordPrefix, keyspace::kTokenKeyRecordPrefix, keyspace::kAccessRulesVersionKey,
      "lease-remaining/", "member/", "member-upkeep", keyspace::kMovedClaimsSinceRecordKey});
 

@@ -11,6 +11,7 @@
 #include "coordination/claims/shared_lock_queue.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/recipe.h"
+#include "coordination/work/item_errors.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "keyspace/common/digest.h"
@@ -444,6 +445,11 @@ Recorder::Ending Recorder::ending_of_deleted(const Grant& grant, const Version& 
   if (grant.kind == Kind::kLock || grant.kind == Kind::kTerm) return ending_of_claim(grant);
   if (!is_by_holder(grant)) return {.cause = Cause::kBroken, .by = author()};
   if (grant.kind == Kind::kItem) {
+    const keyspace::KeyspaceView view(*keyspace_);
+    const ByteView pool = name_of(grant.name);
+    const ByteView item = last_part_of(grant.name);
+    if (coordination::written_at(view, coordination::item_error_key(pool, item)) == view.index())
+      return {.cause = Cause::kFailed, .detail = coordination::find_item_error(view, pool, item)};
     const ByteView next = coordination::owner_value_of(event.previous->value()).next;
     if (!next.empty() && next != coordination::kNoNextOwner) {
       return {.cause = Cause::kHandedOver, .detail = fmt::format("to {}", next)};

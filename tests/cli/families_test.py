@@ -92,7 +92,7 @@ class Families(shell.Shell):
 
     def test_a_delay_has_up_to_400_days(self):
         self.conclave("queue", "put", "parts", "x", "--task", "far", "--delay", "400d")
-        self.assertGreater(self.json("queue", "show", "parts", "far")["due_in_ms"], 399 * 86_400_000)
+        self.assertGreater(int(self.json("queue", "show", "parts", "far")["due_in_ms"]), 399 * 86_400_000)
         self.assertIn("400 days", self.refusal("queue", "put", "parts", "x", "--delay", "401d", code=USAGE))
         self.assertIn("30 days", self.refusal("queue", "put", "parts", "x", "--task", "t", "--unique-for", "31d", code=USAGE))
 

@@ -162,7 +162,8 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
                                 context_.options().version, context_.options().cluster_version())});
   } else if (path == "/metrics") {
     answer({.content_type = std::string(kMetricsContentType),
-            .body = metrics_text(context_, sessions_, longest_wait_.get()) + timeline_.metrics_text()});
+            .body = metrics_text(context_, sessions_) + census_.metrics_text(sessions_.coordinator().elections()) +
+                    timeline_.metrics_text()});
   } else if (path == "/health") {
     auto notify = [this, answer = std::move(answer)](std::string_view reason, Duration retry_after) {
       ++(reason.empty() ? context_.metrics().health_successes : context_.metrics().health_failures);

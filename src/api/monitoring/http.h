@@ -8,7 +8,7 @@
 #include <string>
 
 #include "api/call/context.h"
-#include "api/monitoring/longest_wait.h"
+#include "api/monitoring/claim_census.h"
 #include "api/native/sessions_host.h"
 #include "api/timeline/timeline.h"
 #include "net/server.h"
@@ -34,7 +34,7 @@ class Http {
   Context& context_;
   const SessionsHost& sessions_;
   const Timeline& timeline_;
-  LongestWait longest_wait_{context_};
+  ClaimCensus census_{context_};
   std::map<uint64_t, std::unique_ptr<Probe>> probes_;
   uint64_t last_id_ = 0;
 };

@@ -353,7 +353,7 @@ void add_etcd_compatible_metrics(Context& context, std::string& out) {
 
 }  // namespace
 
-std::string metrics_text(Context& context, const SessionsHost& sessions, Duration longest_lock_wait) {
+std::string metrics_text(Context& context, const SessionsHost& sessions) {
   std::string out;
   const auto add = [&out](std::string_view name, std::string_view kind, std::string_view help, auto value) {
     out += fmt::format("# HELP conclave_{0} {1}\n# TYPE conclave_{0} {2}\nconclave_{0} {3}\n", name, help, kind, value);
@@ -443,8 +443,6 @@ std::string metrics_text(Context& context, const SessionsHost& sessions, Duratio
     }
   }
   add("quota_used_bytes", "gauge", "Memory that counts against the quota.", live_bytes(keyspace));
-  add("lock_longest_wait_seconds", "gauge", "How long the oldest waiter for a lock has waited.",
-      seconds(longest_lock_wait));
   if (context.role().is_leader() && context.options().own_view) add_leaders_view(context.options().own_view(), out);
   add_access(context, out);
   add_namespace_metrics(context, out);

@@ -8,6 +8,6 @@
 namespace conclave::api {
 
 // Returns all metrics in Prometheus' text format.
-[[nodiscard]] std::string metrics_text(Context& context, const SessionsHost& sessions, Duration longest_lock_wait);
+[[nodiscard]] std::string metrics_text(Context& context, const SessionsHost& sessions);
 
 }  // namespace conclave::api

@@ -73,14 +73,14 @@ TEST_F(OperatorsTest, AHoldersAgeCountsFromTheGrantAndAWaitersFromItsRequest) {
   EXPECT_EQ(lock("orders").owner().age_ms(), 15'000);
   EXPECT_FALSE(lock("orders").owner().age_at_least());
   EXPECT_EQ(lock("orders").waiters(0).age_ms(), 5000);
-  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 5);
+  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds{name=\"default\"}"), 5);
 
   ASSERT_TRUE(first.release("orders", token)->ok());
   cluster_.advance(2s);
   EXPECT_EQ(lock("orders").owner().lease(), 2);
   EXPECT_EQ(lock("orders").owner().age_ms(), 2000);
   EXPECT_EQ(ask<v1::LockList>("Locks/List", v1::ListLocks()).locks(0).owner().age_ms(), 2000);
-  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 0);
+  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds{name=\"default\"}"), 0);
 }
 
 TEST(Ages, WhatAServerAppliesWhileCatchingUpHasOnlyALowerBound) {
@@ -134,9 +134,9 @@ TEST_F(OperatorsTest, ALockWithManyHoldersIsListedWithItsRealWaiters) {
     list.set_only_waited_for(true);
     EXPECT_EQ(ask<v1::LockList>("Locks/List", list).locks_size(), session - 300);
   }
-  (void)gauge("conclave_lock_longest_wait_seconds");
+  (void)gauge("conclave_lock_longest_wait_seconds{name=\"default\"}");
   cluster_.advance(3s);
-  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 3);
+  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds{name=\"default\"}"), 3);
 }
 
 TEST_F(OperatorsTest, AHandOverRefusesALockAndACandidateWhoseKeyIsTaken) {
@@ -182,9 +182,9 @@ TEST_F(OperatorsTest, WaitersAreFoundAmongManyLocks) {
   EXPECT_FALSE(last_page.more());
 
   // With so many claims, the first scrape only starts the search.
-  (void)gauge("conclave_lock_longest_wait_seconds");
+  (void)gauge("conclave_lock_longest_wait_seconds{name=\"default\"}");
   cluster_.advance(20s);
-  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 20);
+  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds{name=\"default\"}"), 20);
 }
 
 // The holder of each of these locks is found only after a search through thousands of older keys.
@@ -196,9 +196,9 @@ TEST_F(OperatorsTest, AScrapeFindsAWaiterAmongNestedKeys) {
   cluster_.advance(10s);
   cluster_.put("n/n/b", "", 0xb);
   cluster_.advance(5s);
-  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 5);
+  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds{name=\"default\"}"), 5);
   cluster_.advance(20s);
-  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 25) << "the older claims hold their locks";
+  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds{name=\"default\"}"), 25) << "the older claims hold their locks";
 }
 
 TEST_F(OperatorsTest, CandidatesDoNotCountAsWaitersForALock) {
@@ -207,7 +207,7 @@ TEST_F(OperatorsTest, CandidatesDoNotCountAsWaitersForALock) {
   cluster_.put("chief/a", "host a", 0xa);
   cluster_.put("chief/b", "host b", 0xb);
   cluster_.advance(20s);
-  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 0);
+  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds{name=\"default\"}"), 0);
 }
 
 TEST_F(OperatorsTest, AnObservedElectionWithoutALeaderIsCounted) {

@@ -93,6 +93,7 @@ inline const std::vector<Case> kNativeCases = {
     {"Pools/Tune", "pool: '$name' moves_per_minute: 5"},
     {"Pools/Tune", "pool: '$name' weights { item: '$leaf' weight: 2 }"},
     {"Pools/Move", "pool: '$name' item: '$leaf' to: 't'"},
+    {"Pools/Prepared", "pool: '$name' item: '$leaf' offer: 1"},
     {"Pools/Drain", "pool: '$name' worker: '$leaf'"},
     {"Queues/Describe", "name: '$name'"},
     {"Queues/List", ""},

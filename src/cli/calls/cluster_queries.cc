@@ -254,7 +254,7 @@ Row item_row(const v1::PoolItem& item, bool has_workers) {
   if (item.worker().empty() && item.why() == v1::NO_WORKERS && has_workers)
     state.text = diagnosis::kWorkersLackPermission;
   if (item.for_ms() > 0) state.text += fmt::format(", for {} more", format_short_duration(item.for_ms()));
-  if (item.worker().empty() && !item.error().empty()) state.text += "; its last error: " + item.error();
+  if (!item.error().empty()) state.text += "; its last error: " + item.error();
   return {text_field("item", item.item()),
           text_field("worker", item.worker()),
           token_field(item.token()),
@@ -550,7 +550,8 @@ Outcome<PoolListing> query_pool(Endpoints& cluster, const std::string& name, con
   remark_on_workers(pool, listing);
   return PoolListing{.pool = pool,
                      .listing = std::move(listing),
-                     .is_served = std::ranges::count(items.entries, "", &v1::PoolItem::worker) == 0};
+                     .is_served = std::ranges::all_of(
+                         items.entries, [](const v1::PoolItem& item) { return item.why() == v1::SERVED; })};
 }
 
 Outcome<Listing> query_pools(Endpoints& cluster, const Query& query) {

@@ -32,7 +32,7 @@ struct Query {
 struct PoolListing {
   v1::PoolDescription pool;
   Listing listing;
-  bool is_served = false;  // every listed item has a worker
+  bool is_served = false;  // every listed item has a worker that is not away
 };
 [[nodiscard]] Outcome<PoolListing> query_pool(Endpoints& cluster, const std::string& name, const Query& query);
 

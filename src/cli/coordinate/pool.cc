@@ -47,6 +47,8 @@ struct Arguments {
   client::PoolOptions options;
   Duration delay{-1};  // negative if the flag was not given
   Duration rejoin{-1};
+  Duration prepare_timeout{-1};
+  Duration start_wait{-1};
   int64_t moves_per_minute = -1;
   std::vector<std::string> weights;  // as ITEM=WEIGHT
   bool undo = false;
@@ -65,10 +67,17 @@ Outcome<client::Client> client_for_pool(const Arguments& arguments) {
 Outcome<client::PoolChanges> settings_of(const Arguments& arguments) {
   if (arguments.delay > kDelayMax) return failed(kUsage, "--delay must be at most 1m");
   if (arguments.rejoin > kKeepMax) return failed(kUsage, "--rejoin must be at most 10m");
+  if (arguments.prepare_timeout > client::limits::kPoolPrepareMax)
+    return failed(kUsage, "--prepare-timeout must be at most 10m");
+  if (arguments.start_wait > client::limits::kPoolStartWaitMax)
+    return failed(kUsage, "--start-wait must be at most 1m");
   const auto if_given = [](Duration time) {
     return time < Duration::zero() ? std::nullopt : std::optional(milliseconds_of(time));
   };
-  return client::PoolChanges{.delay = if_given(arguments.delay), .rejoin = if_given(arguments.rejoin)};
+  return client::PoolChanges{.delay = if_given(arguments.delay),
+                             .rejoin = if_given(arguments.rejoin),
+                             .prepare_timeout = if_given(arguments.prepare_timeout),
+                             .start_wait = if_given(arguments.start_wait)};
 }
 
 Outcome<> run_create(const Arguments& arguments) {
@@ -76,6 +85,8 @@ Outcome<> run_create(const Arguments& arguments) {
   client::PoolOptions options = arguments.options;
   options.delay = settings.delay.value_or(options.delay);
   options.rejoin = settings.rejoin.value_or(options.rejoin);
+  options.prepare_timeout = settings.prepare_timeout.value_or(options.prepare_timeout);
+  options.start_wait = settings.start_wait.value_or(options.start_wait);
   ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
   ASSIGN_OR_RETURN(const auto created, outcome_of(client.create_pool(arguments.pool, options)));
   if (created) {
@@ -103,16 +114,18 @@ int64_t parse_pace(const std::string& typed) {
 Outcome<> run_set(const Arguments& arguments) {
   ASSIGN_OR_RETURN(const auto changes, settings_of(arguments));
   const bool has_pace = arguments.moves_per_minute >= 0;
-  if (!changes.delay && !changes.rejoin && !has_pace)
-    return failed(kUsage, "give --delay, --rejoin or --moves-per-minute");
+  if (!changes.delay && !changes.rejoin && !changes.prepare_timeout && !changes.start_wait && !has_pace)
+    return failed(kUsage, "give --delay, --rejoin, --prepare-timeout, --start-wait or --moves-per-minute");
   ASSIGN_OR_RETURN(client::Client client, client_for_pool(arguments));
   if (has_pace) {
     RETURN_IF_ERROR(
         outcome_of(client.set_pool_pace(arguments.pool, static_cast<uint32_t>(arguments.moves_per_minute))));
   }
   ASSIGN_OR_RETURN(const auto pool, outcome_of(client.update_pool(arguments.pool, changes)));
-  fmt::print("updated pool '{}': --delay {} --rejoin {}{}\n", escape_controls(arguments.pool),
+  fmt::print("updated pool '{}': --delay {} --rejoin {}{}{}{}\n", escape_controls(arguments.pool),
              format_duration_flag(pool.delay), format_duration_flag(pool.rejoin),
+             changes.prepare_timeout ? " --prepare-timeout " + format_duration_flag(pool.prepare_timeout) : "",
+             changes.start_wait ? " --start-wait " + format_duration_flag(pool.start_wait) : "",
              has_pace ? fmt::format(" --moves-per-minute {}", arguments.moves_per_minute) : "");
   return {};
 }
@@ -197,7 +210,7 @@ Outcome<> run_retry(const Arguments& arguments) {
 }
 
 bool takes_items(const client::PoolDescription& pool, const client::PoolWorker& worker) {
-  return !worker.has_left && !worker.lacks_permission && !worker.is_drained &&
+  return !worker.has_left && !worker.is_away && !worker.lacks_permission && !worker.is_drained &&
          std::ranges::count(pool.set_aside, worker.session, &client::WorkerTrouble::session) == 0;
 }
 
@@ -238,7 +251,9 @@ Json worker_json(const client::PoolWorker& worker) {
                        {"is_drained", worker.is_drained},
                        {"has_left", worker.has_left},
                        {"lacks_permission", worker.lacks_permission},
-                       {"load", json_number(worker.load)}});
+                       {"load", json_number(worker.load)},
+                       {"is_away", worker.is_away},
+                       {"probation_ms", json_number(worker.probation.count())}});
 }
 
 Json pool_json(const client::PoolDescription& pool) {
@@ -248,7 +263,10 @@ Json pool_json(const client::PoolDescription& pool) {
                        {"ends", pool.ends},
                        {"delay_ms", json_number(pool.delay.count())},
                        {"rejoin_ms", json_number(pool.rejoin.count())},
+                       {"prepare_ms", json_number(pool.prepare_timeout.count())},
+                       {"start_wait_ms", json_number(pool.start_wait.count())},
                        {"items", json_number(pool.items)},
+                       {"offered", json_number(pool.offered)},
                        {"asked_back", json_number(pool.asked_back)},
                        {"unserved", unserved},
                        {"moves_per_minute", json_number(pool.moves_per_minute)},
@@ -262,6 +280,7 @@ Json item_json(const client::PoolItemStanding& item) {
   return Json::object({json_bytes("item", item.name),
                        json_bytes("worker", item.worker),
                        json_bytes("next", item.next),
+                       json_bytes("offered_to", item.offered_to),
                        {"token", json_number(item.token)},
                        json_bytes("reason", item.reason),
                        {"left_ms", json_number(item.left.count())},
@@ -281,22 +300,32 @@ Outcome<> print_status_as_json(const Arguments& arguments) {
   ASSIGN_OR_RETURN(const auto pool, outcome_of(client.describe_pool(arguments.pool)));
   ASSIGN_OR_RETURN(const auto items, outcome_of(client.pool_items(arguments.pool, true)));
   print_json(Json::object({{"pool", pool_json(pool)}, {"unsettled", json_array(items, item_json)}}));
-  return exit_with(std::ranges::count(items, "", &client::PoolItemStanding::worker) == 0 ? kOk : kNegativeResult);
+  return exit_with(std::ranges::all_of(items, [](const auto& item) { return item.reason.empty(); }) ? kOk
+                                                                                                    : kNegativeResult);
 }
 
 void print_pool_summary(const v1::PoolDescription& pool) {
   int64_t unassigned = 0;
-  for (const v1::UnservedCount& count : pool.unserved()) unassigned += count.items();
-  fmt::print("{}, {} unassigned, {} recalled{}\n", format_count(pool.items(), "item"), unassigned, pool.asked_back(),
+  int64_t with_absent_owner = 0;
+  for (const v1::UnservedCount& count : pool.unserved())
+    (count.why() == v1::OWNER_AWAY ? with_absent_owner : unassigned) += count.items();
+  fmt::print("{}, {} unassigned, {} recalled{}{}{}\n", format_count(pool.items(), "item"), unassigned,
+             pool.asked_back(),
+             with_absent_owner > 0 ? fmt::format(", {} unserved because their owner is away", with_absent_owner) : "",
+             pool.offered() > 0 ? fmt::format(", {} being prepared", pool.offered()) : "",
              pool.settings().ends() ? "; the pool is being deleted" : "");
   const std::chrono::milliseconds delay(pool.settings().delay_ms());
   const std::chrono::milliseconds rejoin(pool.settings().rejoin_ms());
   if (delay.count() > 0 || rejoin.count() > 0)
     fmt::print("settings: delay {}, rejoin {}\n", format_duration_flag(delay), format_duration_flag(rejoin));
+  if (const std::chrono::milliseconds time(pool.settings().prepare_ms()); time.count() > 0)
+    fmt::print("prepare timeout: {}\n", format_duration_flag(time));
+  if (const std::chrono::milliseconds time(pool.settings().start_wait_ms()); time.count() > 0)
+    fmt::print("start wait: {}\n", format_duration_flag(time));
   if (pool.moves_per_minute() > 0) fmt::print("pace: {} per minute\n", format_count(pool.moves_per_minute(), "move"));
 }
 
-// Exits with 1 if some items have no worker.
+// Exits with 1 if some items are not served.
 Outcome<> run_status(const Arguments& arguments) {
   if (arguments.json) return print_status_as_json(arguments);
   if (arguments.pool.empty()) return print_whole_list("pools", arguments.common);
@@ -328,6 +357,10 @@ void add_serve(const Command& pool, std::vector<std::string> after_dashes) {
   serve.add_choice("--on-change", arguments->on_change, {"ignore", "restart", "hup"},
                    "when an item's key is written again: do nothing, restart its command with the new value, or send "
                    "it SIGHUP (default ignore)");
+  serve.add_string(
+      "--prepare", "TEXT", arguments->prepare,
+      "a shell command that must succeed before an item's command starts, with the same environment but no token; "
+      "it runs while the item's old owner still serves it");
   add_value_flag(serve, worker.value);
   add_background_helpers_flag(serve, worker.leaves_only_helpers);
   serve.add_string_list(
@@ -370,6 +403,11 @@ void add_pool(const Command& top, std::vector<std::string> after_dashes) {
         "how long a lost worker's items stay unassigned, for resources that cannot check tokens" + fallback);
     add_duration_flag(verb, "--rejoin", arguments->rejoin,
                       "how long a lost worker's items are reserved for a worker of the same name" + fallback);
+    add_duration_flag(
+        verb, "--prepare-timeout", arguments->prepare_timeout,
+        "how long a worker may prepare an item that another still serves; 0s stands for the default of 30s");
+    add_duration_flag(verb, "--start-wait", arguments->start_wait,
+                      "how long a pool without workers waits for more after the first has come" + fallback);
   };
   add_settings(create, " (default 0s)");
   const Command set = add("set", "change a pool's settings, even while workers are running", &run_set);

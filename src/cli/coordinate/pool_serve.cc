@@ -4,6 +4,7 @@
 
 #include <map>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include <fmt/format.h>
@@ -18,7 +19,15 @@
 namespace conclave::cli {
 namespace {
 
+// No item has a slash in its name, so this cannot be mistaken for the command of another.
+constexpr std::string_view kPrepareSuffix = "/prepare";
+
+std::string prepare_name_of(const std::string& item) {
+  return item + std::string(kPrepareSuffix);
+}
+
 // An item waits until its command can start, runs, and is given back when all of the command's processes have ended.
+// With --prepare, that command has to succeed first. It runs when the item is offered, or else when it is assigned.
 class PoolServer {
  public:
   PoolServer(const ServeArguments& arguments, const WorkerContext& context)
@@ -36,19 +45,23 @@ class PoolServer {
     worker_.emplace(std::move(*worker));
     while (true) {
       context_.mailbox.run_posted();
+      prepare_offered_items();
       start_waiting_items();
       const bool is_ending = is_draining_ && running_.empty();
       if (is_ending && (exits_without_waiting_ || is_all_returned() || boot_clock_now() >= deadline()))
         return exit_with(exit_code_);
-      const bool polls = is_ending || !waiting_.empty();
+      const bool polls = is_ending || !waiting_.empty() || !offered_.empty();
       const SupervisorEvents events = supervisor_.wait(polls ? boot_clock_now() + kWorkerPollInterval : kNever);
       supervisor_.crash_if_guardian_died();
       if (is_termination_signal(events.signal)) on_termination_signal();
-      for (const CommandEnd& end : events.ended) on_end(end);
+      for (const CommandEnd& end : events.ended) end.name.ends_with(kPrepareSuffix) ? on_prepare_end(end) : on_end(end);
     }
   }
 
  private:
+  // `is_large` is set while the value is being read.
+  using Items = std::map<std::string, client::WorkItem>;
+
   [[nodiscard]] Instant deadline() const { return Instant(worker_->deadline().time_since_epoch()); }
 
   // Closing the session also returns the items, but does not have them reserved.
@@ -63,39 +76,66 @@ class PoolServer {
         return false;  // For a recall, this says that the item is given back later.
       };
     };
-    return {.name = arguments_.worker.name,
-            .address = arguments_.address,
-            .capacity = arguments_.worker.capacity,
-            .weight = arguments_.weight,
-            .ttl = milliseconds_of(arguments_.worker.ttl),
-            .assigned = on_main_thread(&PoolServer::on_assigned),
-            .wanted = on_main_thread(&PoolServer::on_recalled),
-            .lost = on_main_thread(&PoolServer::on_lost),
-            .told = [](const std::string& text) { print_progress(text); },
-            .on_error = [this, &mailbox = context_.mailbox](
-                            const client::Error&) { mailbox.post([this] { on_access_denied(); }); },
-            .changed = on_main_thread(&PoolServer::on_changed),
-            .stop_in_jeopardy = false};  // The supervisor has deadlines of its own.
+    client::WorkerOptions options{
+        .name = arguments_.worker.name,
+        .address = arguments_.address,
+        .capacity = arguments_.worker.capacity,
+        .weight = arguments_.weight,
+        .ttl = milliseconds_of(arguments_.worker.ttl),
+        .assigned = on_main_thread(&PoolServer::on_assigned),
+        .wanted = on_main_thread(&PoolServer::on_recalled),
+        .lost = on_main_thread(&PoolServer::on_lost),
+        .told = [](const std::string& text) { print_progress(text); },
+        .on_error =
+            [this, &mailbox = context_.mailbox](const client::Error&) { mailbox.post([this] { on_access_denied(); }); },
+        .changed = on_main_thread(&PoolServer::on_changed),
+        .stop_in_jeopardy = false};  // The supervisor has deadlines of its own.
+    if (arguments_.prepare.empty()) return options;
+    const auto as_item = [](const auto& callback) {
+      return [callback](const client::Offer& offer) {
+        return callback({.name = offer.name, .token = offer.number, .value = offer.value, .is_large = offer.is_large});
+      };
+    };
+    options.offered = as_item(on_main_thread(&PoolServer::on_offered));
+    options.withdrawn = as_item(on_main_thread(&PoolServer::on_withdrawn));
+    return options;
+  }
+
+  void on_offered(const client::WorkItem& item) { add_and_read(offered_, item); }
+
+  void on_withdrawn(const client::WorkItem& item) {
+    offered_.erase(item.name);
+    cancel_prepare(item.name);
+  }
+
+  void cancel_prepare(const std::string& item) {
+    prepared_.erase(item);
+    supervisor_.evict(prepare_name_of(item), "is no longer needed");
   }
 
   void on_assigned(const client::WorkItem& item) {
-    client::WorkItem& waiting = waiting_[item.name] = item;
-    if (arguments_.worker.value == ValueChannel::kNone) waiting.is_large = false;
-    if (!waiting.is_large) return;
-    reader_.read({.reads = {arguments_.pool + "/" + item.name}},
-                 [this, item](KeyReader::Keys keys) { on_value(item, std::move(keys)); });
+    offered_.erase(item.name);
+    add_and_read(waiting_, item);
   }
 
-  void on_value(const client::WorkItem& item, KeyReader::Keys keys) {
-    const auto found = waiting_.find(item.name);
-    if (found == waiting_.end() || found->second.token != item.token || found->second.revision != item.revision) return;
+  void add_and_read(Items& items, const client::WorkItem& item) {
+    client::WorkItem& added = items[item.name] = item;
+    if (arguments_.worker.value == ValueChannel::kNone) added.is_large = false;
+    if (!added.is_large) return;
+    reader_.read({.reads = {arguments_.pool + "/" + item.name}},
+                 [this, &items, item](KeyReader::Keys keys) { on_value(items, item, std::move(keys)); });
+  }
+
+  void on_value(Items& items, const client::WorkItem& item, KeyReader::Keys keys) {
+    const auto found = items.find(item.name);
+    if (found == items.end() || found->second.token != item.token || found->second.revision != item.revision) return;
     if (keys && keys->front()) {
       found->second.value = std::move(keys->front()->value);
       found->second.is_large = false;
       return;
     }
     if (!keys) print_progress(fmt::format("the value of '{}' cannot be read: {}", item.name, keys.error().message));
-    on_recalled(item);
+    &items == &offered_ ? on_prepared(item.name, "the value cannot be read") : on_recalled(item);
   }
 
   [[nodiscard]] bool is_running(const client::WorkItem& item) const {
@@ -115,6 +155,7 @@ class PoolServer {
   }
 
   void on_recalled(const client::WorkItem& item) {
+    cancel_prepare(item.name);
     if (waiting_.erase(item.name) > 0 && !is_running(item)) {
       worker_->give_back(item.name, item.token);
     } else {
@@ -123,6 +164,7 @@ class PoolServer {
   }
 
   void on_lost(const client::WorkItem& item) {
+    cancel_prepare(item.name);
     waiting_.erase(item.name);
     supervisor_.evict(item.name, "is lost");
   }
@@ -133,35 +175,76 @@ class PoolServer {
     for (const auto& [name, token] : running_) supervisor_.evict(name, "is lost");
   }
 
+  void prepare_offered_items() {
+    for (auto next = offered_.begin(); next != offered_.end() && !is_draining_ && supervisor_.may_start();) {
+      const client::WorkItem& item = (next++)->second;
+      if (!item.is_large && !running_.contains(item.name)) prepare(item);
+    }
+  }
+
   // The command of a lost item keeps its slot and its name until it has ended.
   void start_waiting_items() {
     for (auto next = waiting_.begin(); next != waiting_.end();) {
       if (is_draining_ || running_.size() >= arguments_.worker.capacity || !supervisor_.may_start()) return;
-      const client::WorkItem& item = next->second;
-      if (item.is_large || running_.contains(item.name) || worker_->token_of(item.name) != item.token) {
-        ++next;
-        continue;
+      const client::WorkItem& item = (next++)->second;
+      if (item.is_large || running_.contains(item.name) || worker_->token_of(item.name) != item.token) continue;
+      if (!arguments_.prepare.empty() && prepared_.erase(item.name) == 0) {
+        prepare(item);
+      } else {
+        start(waiting_.extract(item.name).mapped());
       }
-      start(item);
-      next = waiting_.erase(next);
     }
   }
 
+  [[nodiscard]] std::expected<Invocation, std::string> invocation_for(const client::WorkItem& item,
+                                                                      std::vector<std::string> command,
+                                                                      std::string token_variable) const {
+    if (item.name.contains('\0')) return std::unexpected("its name has a NUL byte");
+    Invocation invocation{
+        .arguments = std::move(command),
+        .environment = {"CONCLAVE_POOL=" + arguments_.pool, "CONCLAVE_ITEM=" + item.name, std::move(token_variable)},
+        .leaves_only_helpers = arguments_.worker.leaves_only_helpers};
+    if (const auto passed = pass_value(arguments_.worker.value, item.value, invocation); !passed)
+      return std::unexpected(passed.error());
+    return invocation;
+  }
+
+  void prepare(const client::WorkItem& item) {
+    const std::string name = prepare_name_of(item.name);
+    if (supervisor_.is_running(name)) return;
+    // A token that was inherited from an enclosing `conclave lock` must not pass for this item's.
+    const auto invocation = invocation_for(item, {"sh", "-c", arguments_.prepare}, "CONCLAVE_TOKEN");
+    invocation ? supervisor_.start(name, *invocation) : on_prepared(std::string(item.name), invocation.error());
+  }
+
+  void on_prepare_end(const CommandEnd& end) {
+    if (end.was_told_to_stop || end.was_evicted) return;  // It runs again if the item is still wanted.
+    std::string error = end.start_error;
+    if (error.empty() && end.code != 0) error = fmt::format("exit code {}", end.code);
+    if (const Outcome<> background = check_background_work(end); error.empty() && !background)
+      error = background.error().message;
+    on_prepared(end.name.substr(0, end.name.size() - kPrepareSuffix.size()), error);
+  }
+
+  void on_prepared(const std::string& item, const std::string& cause) {
+    const std::string error = cause.empty() ? "" : "--prepare: " + cause;
+    if (!cause.empty()) print_progress(fmt::format("'{}' cannot be prepared: {}", item, cause));
+    if (cause.empty() && (offered_.contains(item) || waiting_.contains(item))) prepared_.insert(item);
+    if (const auto offer = offered_.extract(item))
+      return worker_->prepared({.name = item, .number = offer.mapped().token}, error);
+    if (cause.empty()) return;
+    if (const auto waiting = waiting_.extract(item)) worker_->give_back(item, waiting.mapped().token, error);
+  }
+
   void start(const client::WorkItem& item) {
-    if (item.name.contains('\0')) {
-      print_progress(fmt::format("'{}' cannot be started: its name has a NUL byte", item.name));
-      return worker_->give_back(item.name, item.token);
-    }
-    Invocation invocation{.arguments = arguments_.worker.command,
-                          .environment = {"CONCLAVE_POOL=" + arguments_.pool, "CONCLAVE_ITEM=" + item.name,
-                                          fmt::format("CONCLAVE_TOKEN={}", item.token)},
-                          .leaves_only_helpers = arguments_.worker.leaves_only_helpers};
-    if (const auto passed = pass_value(arguments_.worker.value, item.value, invocation); !passed) {
-      print_progress(fmt::format("'{}' cannot be started: {}", item.name, passed.error()));
-      return worker_->give_back(item.name, item.token, passed.error());
+    const auto invocation =
+        invocation_for(item, arguments_.worker.command, fmt::format("CONCLAVE_TOKEN={}", item.token));
+    if (!invocation) {
+      print_progress(fmt::format("'{}' cannot be started: {}", item.name, invocation.error()));
+      return worker_->give_back(item.name, item.token, invocation.error());
     }
     running_[item.name] = item.token;
-    supervisor_.start(item.name, invocation);
+    supervisor_.start(item.name, *invocation);
   }
 
   void on_end(const CommandEnd& end) {
@@ -208,7 +291,9 @@ class PoolServer {
 
   const ServeArguments& arguments_;
   const WorkerContext& context_;
-  std::map<std::string, client::WorkItem> waiting_;  // `is_large` is set while the value is being read
+  Items offered_;  // until they are prepared; `token` is the offer's number
+  std::set<std::string> prepared_;
+  Items waiting_;
   std::map<std::string, int64_t> running_;           // the token under which each command was started
   bool was_signalled_ = false;
   bool is_draining_ = false;

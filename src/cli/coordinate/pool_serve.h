@@ -15,6 +15,7 @@ struct ServeArguments {
   uint32_t weight = 1;
   Duration keep{};  // With zero, a signal hands the items over to the other workers.
   std::string on_change = "ignore";
+  std::string prepare{};  // a line for the shell
 };
 
 // Call it before starting any thread.

@@ -322,6 +322,8 @@ void add_options(const Command& verb, StartOptions& options) {
        "the certificate chain for TLS with clients, as PEM; changed TLS files are read again", "FILE");
   text("--client-key", server.client_tls.key, "the private key for --client-cert", "FILE");
   text("--client-ca", server.client_tls.ca, "require client certificates from this CA", "FILE");
+  text("--workload-ca", server.client_tls.workload_ca,
+       "also accept client certificates from this CA; their user is their SPIFFE ID, never their common name", "FILE");
   text("--peer-cert", server.peer_tls.certificate,
        "the certificate for mutual TLS between servers; it must name this member (conclave cert issue --peer)", "FILE");
   text("--peer-key", server.peer_tls.key, "the private key for --peer-cert", "FILE");

@@ -25,6 +25,8 @@ inline constexpr uint32_t kItemWeightMax = 1000000;  // the weight of an item
 inline constexpr uint32_t kMovesPerMinuteMax = 100000;  // a pool's moves per minute
 inline constexpr std::chrono::milliseconds kPoolDelayMax{60000};  // a pool's delay
 inline constexpr std::chrono::milliseconds kPoolRejoinMax{600000};  // the time for which items are kept for a worker
+inline constexpr std::chrono::milliseconds kPoolPrepareMax{600000};  // the time for which a worker may prepare an item
+inline constexpr std::chrono::milliseconds kPoolStartWaitMax{60000};  // a pool's wait for more workers at a start
 inline constexpr uint32_t kTasksPerEnqueueMax = 128;  // the tasks of one enqueue
 inline constexpr uint32_t kEnqueueBytesMax = 1048576;  // the bytes of the values of one enqueue
 inline constexpr uint32_t kTasksPerWorkerMax = 1000;  // the tasks of a worker at a time

@@ -1,18 +1,14 @@
-// Implements Router and the administration of pools. Worker is in worker.cc.
+// Implements the administration of pools.
 #include "conclave/pool.h"
 
 #include <algorithm>
-#include <condition_variable>
 #include <map>
-#include <mutex>
 #include <utility>
 
 #include <fmt/format.h>
 
 #include "base/key_layout.h"
 #include "client/core/limits.h"
-#include "client/group/group_watch.h"
-#include "client/session/session_view.h"
 #include "client/session/unary.h"
 #include "client/work/worker_troubles.h"
 #include "conclave/client.h"
@@ -40,7 +36,10 @@ PoolDescription description_of(const v1::PoolDescription& pool) {
                       .set_aside = troubles_of(pool.set_aside()),
                       .late = troubles_of(pool.late()),
                       .moves_per_minute = pool.moves_per_minute(),
-                      .weighted_items = pool.weighted_items()};
+                      .weighted_items = pool.weighted_items(),
+                      .prepare_timeout = std::chrono::milliseconds(pool.settings().prepare_ms()),
+                      .start_wait = std::chrono::milliseconds(pool.settings().start_wait_ms()),
+                      .offered = pool.offered()};
   for (const v1::UnservedCount& count : pool.unserved()) {
     out.unserved.emplace_back(v1::Unserved_Name(count.why()), count.items());
   }
@@ -54,7 +53,9 @@ PoolDescription description_of(const v1::PoolDescription& pool) {
                            .is_drained = worker.is_drained(),
                            .has_left = worker.has_left(),
                            .lacks_permission = worker.lacks_permission(),
-                           .load = worker.load()});
+                           .load = worker.load(),
+                           .is_away = worker.is_away(),
+                           .probation = std::chrono::milliseconds(worker.probation_ms())});
   }
   return out;
 }
@@ -64,95 +65,6 @@ PoolDescription description_of(const v1::PoolDescription& pool) {
 std::string owner_key(const std::string& pool, const std::string& item) {
   return fmt::format("{}{}/{}", kOwnershipKeyPrefix, pool, item);
 }
-
-// ---- Router ----
-
-class Router::State {
- public:
-  void apply_owner_changes(const GroupChange& change) {
-    apply_change(change, owners_, [](const Member& member) {
-      return Owner{.worker = member.value.substr(0, member.value.find(' ')), .address = {}, .token = member.since};
-    });
-  }
-  void apply_worker_changes(const GroupChange& change) {
-    apply_change(change, addresses_, [](const Member& member) { return member.value; });
-  }
-  void fail(const Error& error) {
-    const std::lock_guard lock(mutex_);
-    error_ = error;
-    changed_.notify_all();
-  }
-  [[nodiscard]] std::optional<Error> error() {
-    const std::lock_guard lock(mutex_);
-    return error_;
-  }
-  [[nodiscard]] std::optional<Owner> wait(const std::string& item, std::chrono::milliseconds timeout, int64_t after) {
-    std::unique_lock lock(mutex_);
-    std::optional<Owner> owner;
-    (void)changed_.wait_for(lock, clamp_timeout(timeout), [&] {
-      if (error_) return true;
-      const auto found = owners_.find(item);
-      if (found == owners_.end() || found->second.token <= after) return false;
-      // The worker's address comes from a separate watch, and may not have arrived yet.
-      const auto address = addresses_.find(found->second.worker);
-      if (address == addresses_.end()) return false;
-      owner = found->second;
-      owner->address = address->second;
-      return true;
-    });
-    return owner;
-  }
-
- private:
-  template <class Of, class Read>
-  void apply_change(const GroupChange& change, std::map<std::string, Of>& known, Read read) {
-    const std::lock_guard lock(mutex_);
-    if (change.whole) known.clear();
-    for (const Member& member : change.left) known.erase(member.name);
-    for (const auto* members : {&change.joined, &change.changed}) {
-      for (const Member& member : *members) known[member.name] = read(member);
-    }
-    changed_.notify_all();
-  }
-
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  std::map<std::string, Owner> owners_;           // by item, without their address
-  std::map<std::string, std::string> addresses_;  // by worker
-  std::optional<Error> error_;
-};
-
-Router::Router(std::shared_ptr<State> state, GroupWatch owners, GroupWatch workers)
-    : state_(std::move(state)), owners_(std::move(owners)), workers_(std::move(workers)) {}
-
-std::optional<Router::Owner> Router::owner(const std::string& item) const {
-  return state_->wait(item, std::chrono::milliseconds(0), 0);
-}
-
-std::optional<Router::Owner> Router::wait_owner(const std::string& item, std::chrono::milliseconds timeout,
-                                                int64_t after) const {
-  return state_->wait(item, timeout, after);
-}
-
-std::optional<Error> Router::error() const {
-  return state_->error();
-}
-
-Router Client::route(const std::string& pool) {
-  const auto state = std::make_shared<Router::State>();
-  const WatchGroupOptions options{.on_error = [state](const Error& error) { state->fail(error); }};
-  const auto watch = [&](std::string group, GroupWatch::State::ChangeCallback told) {
-    return GroupWatch(GroupWatch::State::start(io_, std::move(group), GroupWatch::State::Listener::kLibrary,
-                                               std::move(told), options));
-  };
-  GroupWatch owners = watch(fmt::format("{}{}", kOwnershipKeyPrefix, pool),
-                            [state](const GroupChange& change) { state->apply_owner_changes(change); });
-  GroupWatch workers = watch(fmt::format("{}{}", pool, kWorkersSide),
-                             [state](const GroupChange& change) { state->apply_worker_changes(change); });
-  return {state, std::move(owners), std::move(workers)};
-}
-
-// ---- Operators ----
 
 namespace {
 
@@ -195,13 +107,14 @@ std::expected<std::vector<PoolItemStanding>, Error> list_items(Io& io, v1::ListI
     for (const v1::PoolItem& item : page->items()) {
       out.push_back({.name = item.item(),
                      .worker = item.worker(),
-                     .reason = item.worker().empty() ? v1::Unserved_Name(item.why()) : "",
+                     .reason = item.why() != v1::SERVED ? v1::Unserved_Name(item.why()) : "",
                      .next = item.next(),
                      .token = item.token(),
                      .left = std::chrono::milliseconds(item.for_ms()),
                      .is_late = item.late(),
                      .weight = std::max<uint32_t>(item.weight(), 1),
-                     .error = item.error()});
+                     .error = item.error(),
+                     .offered_to = item.offered_to()});
     }
     if (!page->more() || page->items().empty()) return out;
     request.set_after(out.back().name);
@@ -217,7 +130,8 @@ std::expected<void, Error> tune(Io& io, const v1::TunePool& request) {
 }  // namespace
 
 std::expected<bool, Error> Client::create_pool(const std::string& pool, const PoolOptions& options) {
-  if (options.shards > limits::kShardsMax || options.delay.count() < 0 || options.rejoin.count() < 0) {
+  if (options.shards > limits::kShardsMax || options.delay.count() < 0 || options.rejoin.count() < 0 ||
+      options.prepare_timeout.count() < 0 || options.start_wait.count() < 0) {
     return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest,
                                  "a pool may have at most 100,000 items, and its delays must not be negative"});
   }
@@ -225,6 +139,8 @@ std::expected<bool, Error> Client::create_pool(const std::string& pool, const Po
   request.set_name(pool);
   request.mutable_settings()->set_delay_ms(in_bounds(options.delay));
   request.mutable_settings()->set_rejoin_ms(in_bounds(options.rejoin));
+  request.mutable_settings()->set_prepare_ms(in_bounds(options.prepare_timeout));
+  request.mutable_settings()->set_start_wait_ms(in_bounds(options.start_wait));
   const auto created = call_unary(*io_, rpc::pools::kCreate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!created) return std::unexpected(created.error());
   size_t digits = fmt::formatted_size("{}", std::max(options.shards, 1U) - 1);
@@ -258,15 +174,20 @@ std::expected<bool, Error> Client::create_pool(const std::string& pool, const Po
 }
 
 std::expected<PoolDescription, Error> Client::update_pool(const std::string& pool, const PoolChanges& changes) {
-  const bool is_delay_negative = changes.delay && changes.delay->count() < 0;
-  if (is_delay_negative || (changes.rejoin && changes.rejoin->count() < 0)) {
-    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest,
-                                 fmt::format("{} must not be negative", is_delay_negative ? "delay" : "rejoin")});
+  for (const auto& [name, time] :
+       {std::pair("delay", changes.delay), std::pair("rejoin", changes.rejoin),
+        std::pair("prepare_timeout", changes.prepare_timeout), std::pair("start_wait", changes.start_wait)}) {
+    if (time && time->count() < 0) {
+      return std::unexpected(
+          Error{ErrorKind::kRejected, reason::kInvalidRequest, fmt::format("{} must not be negative", name)});
+    }
   }
   v1::UpdatePool request;
   request.set_name(pool);
   if (changes.delay) request.set_delay_ms(in_bounds(*changes.delay));
   if (changes.rejoin) request.set_rejoin_ms(in_bounds(*changes.rejoin));
+  if (changes.prepare_timeout) request.set_prepare_ms(in_bounds(*changes.prepare_timeout));
+  if (changes.start_wait) request.set_start_wait_ms(in_bounds(*changes.start_wait));
   const auto updated = call_unary(*io_, rpc::pools::kUpdate, request, UnaryCaller::RetryPolicy::kIdempotentWrite);
   if (!updated) return std::unexpected(updated.error());
   v1::PoolDescription described;

@@ -7,11 +7,13 @@
 #include <fmt/format.h>
 
 #include "client/core/limits.h"
+#include "client/core/offers.h"
 #include "client/core/owned_items.h"
 #include "client/names.h"
 #include "client/work/sendable_text.h"
 #include "client/work/working_session.h"
 #include "conclave/client.h"
+#include "conclave/v1/methods.h"
 
 namespace conclave::client {
 namespace {
@@ -57,6 +59,14 @@ class Worker::State final : public WorkingSession {
     post_to_worker([this, item, token, error = sendable_text_of(error, limits::kTaskErrorBytesMax)] {
       if (items_.token_of(item) == token) return_item(item, error);
     });
+  }
+  void prepared(const Offer& offer, std::string_view error = {}) {
+    v1::AnswerOffer answer;
+    answer.set_pool(pool_);
+    answer.set_item(offer.name);
+    answer.set_offer(offer.number);
+    answer.set_error(sendable_text_of(error, limits::kTaskErrorBytesMax));
+    post_to_worker([this, answer] { send_answer(answer); });
   }
   void set_capacity(uint32_t capacity) {
     post_to_worker([this, capacity] {
@@ -123,6 +133,7 @@ class Worker::State final : public WorkingSession {
     request.set_capacity(options_.capacity);
     request.set_weight(options_.weight);
     request.set_if_free(if_free);
+    request.set_prepares(options_.offered != nullptr);
     submit([request = std::move(request)](SessionCore& core,
                                           Instant now) mutable { return core.serve(now, std::move(request)); },
            [this, capacity = options_.capacity](const OperationEnded& ended) { on_serve_result(ended, capacity); });
@@ -177,10 +188,14 @@ class Worker::State final : public WorkingSession {
       on_unregistered();
       const std::lock_guard lock(mutex_);
       changes = items_.lose_all();
+      for (const Offers::Change& change : offers_.withdraw_all()) apply_offer_change(change);
       has_left_ = is_leaving_;
       changed_.notify_all();
     }
     for (const OwnedItems::Change& change : changes) apply_item_change(change);
+    if (const auto* const update = std::get_if<ItemsUpdated>(&event)) {
+      for (const Offers::Change& change : offers_.apply_update(update->items)) apply_offer_change(change);
+    }
     for (const PoolItem& item : rewritten) {
       const bool is_at_work = items_.token_of(item.name) == item.token && !items_.is_recalled(item.name);
       if (is_at_work && options_.changed) report_new_value(work_item_of(item));
@@ -229,7 +244,11 @@ class Worker::State final : public WorkingSession {
     const WorkItem item = work_item_of(change.item);
     switch (change.kind) {
       case OwnedItems::Change::Kind::kAssigned:
-        if (is_leaving_ || (is_drained_ && options_.capacity == 0) || !may_start_work()) return return_item(item.name);
+        if (const auto offer = offers_.take(item.name);
+            is_leaving_ || (is_drained_ && options_.capacity == 0) || !may_start_work()) {
+          if (offer) apply_offer_change({.is_withdrawn = true, .offer = *offer});
+          return return_item(item.name);
+        }
         if (options_.assigned) call_back([this, item] { options_.assigned(item); });
         return;
       case OwnedItems::Change::Kind::kRecalled:
@@ -242,6 +261,35 @@ class Worker::State final : public WorkingSession {
         if (options_.lost) call_back([this, item] { options_.lost(item); });
         return;
     }
+  }
+
+  void apply_offer_change(const Offers::Change& change) {
+    const v1::OwnedItem& told = change.offer;
+    call_back(
+        [this, is_withdrawn = change.is_withdrawn,
+         offer = Offer{.name = told.item(), .number = told.token(), .value = told.value(), .is_large = told.large()}] {
+          if (is_withdrawn) {
+            if (options_.withdrawn) options_.withdrawn(offer);
+          } else if (!options_.offered || options_.offered(offer)) {
+            prepared(offer);
+          }
+        });
+  }
+
+  // An answer that is lost would count against this worker, so it is repeated for as long as the offer is open.
+  void send_answer(const v1::AnswerOffer& answer) {
+    if (!offers_.is_open(answer.item(), answer.offer())) return;
+    io().post([answer, weak = weak_from_this()](Io& io) {
+      io.calls().call(rpc::pools::kPrepared.path, answer.SerializeAsString(),
+                      UnaryCaller::RetryPolicy::kIdempotentWrite, io.request_timeout(),
+                      [answer, weak](const std::expected<std::string, Error>& result) {
+                        const auto self = std::static_pointer_cast<State>(weak.lock());
+                        if (!self || result || result.error().kind == ErrorKind::kRejected ||
+                            result.error().kind == ErrorKind::kCancelled)
+                          return;
+                        self->post_to_worker([by = self.get(), answer] { by->send_answer(answer); });
+                      });
+    });
   }
 
   void return_item(const std::string& item, const std::string& error = {}) {
@@ -273,6 +321,7 @@ class Worker::State final : public WorkingSession {
   bool has_left_ = false;    // guarded by mutex_
   std::map<std::pair<std::string, int64_t>, WorkItem> new_values_;  // by name and token; guarded by mutex_
   // Only the worker's thread uses the remaining fields.
+  Offers offers_;
   bool is_registered_ = false;
   int64_t membership_token_ = 0;
   bool is_leaving_ = false;
@@ -307,6 +356,9 @@ void Worker::give_back(const std::string& item, int64_t token, const std::string
 }
 void Worker::give_back(const std::string& item, int64_t token) {
   state_->give_back(item, token);
+}
+void Worker::prepared(const Offer& offer, const std::string& error) {
+  state_->prepared(offer, error);
 }
 void Worker::set_capacity(uint32_t capacity) {
   state_->set_capacity(capacity);

@@ -72,6 +72,7 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
   // replaced.
   using OutcomeCallback = std::move_only_function<void(const OperationEnded& ended)>;
   void submit(SessionManager::StartOperation operation, OutcomeCallback then);
+  [[nodiscard]] Io& io() { return *io_; }
   void retry_registration_later();
   void cancel_registration_retry() { next_register_at_ = BootClock::time_point::max(); }
   [[nodiscard]] bool is_starting() const { return start_promise_.has_value(); }

@@ -22,6 +22,7 @@ class ElectionPrimitive final : public Primitive {
   void tick(Instant now) override;
   [[nodiscard]] bool has_work() const override;
   void work(Instant now) override;
+  [[nodiscard]] const Elections& elections() const { return elections_; }
   void check_state(StateCheck& check) const { elections_.check_state(check); }
 
   void on_detached(StreamId stream, SessionId session) override { observers_.stop(stream, session); }

@@ -39,16 +39,12 @@ class ListGroupsCall final : public InspectionCall {
  private:
   void count(const keyspace::KeyValue& key) {
     const ByteView name = name_of(key.key);
-    if (name <= request_.after() || !name.starts_with(request_.prefix()) || !is_member(name, key)) return;
+    if (name <= request_.after() || !name.starts_with(request_.prefix()) || !is_listed_group_member(view(), key))
+      return;
     if (!host().check_caller().may_list(name)) return;
     ++member_counts_[std::string(name)];
     // One name beyond the page shows that another page follows.
     if (member_counts_.size() > page_size_of(request_) + 1) member_counts_.erase(std::prev(member_counts_.end()));
-  }
-  [[nodiscard]] bool is_member(ByteView name, const keyspace::KeyValue& key) {
-    if (validate_name(name) || name.ends_with('/') || name.ends_with(kWorkersSide)) return false;
-    return is_utf8(key.key) && !is_on_original_lease(key) &&
-           view().system_record(claim_record_key(key.key)) == nullptr && !view().get(queue_key(name));
   }
 
   v1::ListGroups request_;
@@ -57,6 +53,13 @@ class ListGroupsCall final : public InspectionCall {
 };
 
 }  // namespace
+
+bool is_listed_group_member(const keyspace::View& view, const keyspace::KeyValue& key) {
+  const ByteView name = name_of(key.key);
+  if (validate_name(name) || name.ends_with('/') || name.ends_with(kWorkersSide)) return false;
+  return is_utf8(key.key) && !is_on_original_lease(key) && view.system_record(claim_record_key(key.key)) == nullptr &&
+         !view.get(queue_key(name));
+}
 
 constinit const InspectionFactory kListGroups = make_inspection<ListGroupsCall>;
 

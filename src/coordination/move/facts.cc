@@ -140,7 +140,8 @@ std::string_view add_declaration(const keyspace::View& state, const v1::Fact& fa
   }
   const v1::PoolSettings& pool = fact.pool();
   command.put(pool_key(fact.name()), encode(pool), {});
-  const bool is_valid = !pool.ends() && pool.delay_ms() <= kPoolDelayMsMax && pool.rejoin_ms() <= kPoolRejoinMsMax;
+  const bool is_valid = !pool.ends() && pool.delay_ms() <= kPoolDelayMsMax && pool.rejoin_ms() <= kPoolRejoinMsMax &&
+                        pool.prepare_ms() <= kPoolPrepareMsMax && pool.start_wait_ms() <= kPoolStartWaitMsMax;
   return is_valid ? "" : "the settings of a pool are out of range";
 }
 

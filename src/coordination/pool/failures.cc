@@ -57,6 +57,7 @@ void Planner::count_lasting_items(Instant now, WorkerState& member) {
 
 void Planner::end_ownership(Instant now, const Item& before) {
   WorkerState& owner = *before.owner;
+  ++move_count_;
   count_lasting_items(now, owner);
   const auto young = owner.young_items.find(before.granted_at_seconds);
   if (young != owner.young_items.end() && --young->second == 0) owner.young_items.erase(young);
@@ -68,7 +69,9 @@ void Planner::end_ownership(Instant now, const Item& before) {
 void Planner::record_owner_loss(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause) {
   entry.second.next = before.next;
   const bool is_crash = cause == Cause::kExpired;
-  if (before.state == ItemState::kRecalling && !is_crash) {
+  // A worker that ends does not wait for an offer for longer than its grace.
+  const bool was_to_leave = before.state == ItemState::kOffered && capacity_of(*before.owner) == 0;
+  if ((before.state == ItemState::kRecalling || was_to_leave) && !is_crash) {
     histories_.erase(&entry);
     return;
   }
@@ -125,9 +128,10 @@ void Planner::record_owner_loss(Instant now, Entry& entry, const Item& before, c
 }
 
 std::span<const LeaseId> Planner::failed_on(Instant now, const Entry& entry) const {
-  if (entry.second.owner != nullptr && !is_young(now, entry.second.granted_at_seconds)) return {};
   const auto found = histories_.find(&entry);
-  return found == histories_.end() ? std::span<const LeaseId>() : found->second.failed_on;
+  if (found == histories_.end()) return {};
+  const bool has_lasted = entry.second.owner != nullptr && !is_young(now, entry.second.granted_at_seconds);
+  return has_lasted && now >= found->second.unprepared_until ? std::span<const LeaseId>() : found->second.failed_on;
 }
 
 bool Planner::is_held_back(Instant now, const ItemHistory& history) const {

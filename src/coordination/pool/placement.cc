@@ -1,5 +1,6 @@
 // The planner's decisions: which worker gets a free item, and which items move (planner.h).
 #include <algorithm>
+#include <utility>
 
 #include "base/mark.h"
 #include "coordination/pool/planner.h"
@@ -22,6 +23,13 @@ std::vector<Planner::Step> Planner::take_steps(Instant now, size_t steps_max) {
   std::vector<Step> steps;
   plan_again_at_ = kNever;
   process_deadlines(now);
+  if (std::exchange(must_review_offers_, false)) review_offers();
+  review_probations(now);
+  if (now < start_wait_ends_at_) {
+    plan_again_at(start_wait_ends_at_);
+    return steps;
+  }
+  start_wait_ends_at_ = Instant::min();
   grant_free_items(now, steps, steps_max);
   grant_to_last_choices(now, steps, steps_max);
   while (steps.size() < steps_max && !stale_items_.empty()) recall(now, stale_items_.heaviest(), nullptr, steps);
@@ -109,11 +117,13 @@ void Planner::grant_to_last_choices(Instant now, std::vector<Step>& steps, size_
 
 void Planner::recall(Instant now, Entry& entry, WorkerState* next, std::vector<Step>& steps) {
   WorkerState* const owner = entry.second.owner;
+  const bool is_offer = next != nullptr && may_offer(now, entry, *next);
   leave_state(entry);
   entry.second.next = next;
-  enter_state(entry, ItemState::kRecalling, now + kRecallTimeout);
+  enter_state(entry, is_offer ? ItemState::kOffered : ItemState::kRecalling,
+              now + (is_offer ? settings_.prepare_time : kRecallTimeout));
   entry.second.is_unconfirmed = true;
-  steps.push_back({.kind = Step::Kind::kRecall,
+  steps.push_back({.kind = is_offer ? Step::Kind::kOffer : Step::Kind::kRecall,
                    .item = entry.first,
                    .created = entry.second.created,
                    .token = entry.second.token,
@@ -142,7 +152,7 @@ void Planner::recall_excess_items(Instant now, std::vector<Step>& steps, size_t 
     if (!member.is_registered) leavers_return_by_ = now + kRecallTimeout;
     Entry& entry = member.movable_items.heaviest();
     WorkerState* const heir = find_serving_worker(member.name);
-    const bool inherits = heir != nullptr && heir != &member && heir->filed.room == Room::kSpare;
+    const bool inherits = heir != nullptr && heir != &member && room_of(*heir) == Room::kSpare && !heir->is_set_aside;
     recall(now, entry, inherits ? heir : choose_worker(now, entry, Room::kSpare), steps);
     at = over_capacity_workers_.lower_bound(member.lease);
   }

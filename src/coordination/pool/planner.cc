@@ -93,8 +93,10 @@ Planner::Filing Planner::filing_of(const WorkerState& member) const {
   // Moving a probe away would keep its worker from ever being cleared.
   const bool is_being_probed = member.is_set_aside && !member.young_items.empty();
   const Room room = room_of(member);
+  const bool is_on_probation =
+      member.items_on_probation && member.owned_items + member.incoming_items >= *member.items_on_probation;
   return {.rank = {.load = member.load, .weight = member.weight, .lease = member.lease},
-          .room = member.is_set_aside ? std::min(room, Room::kLastChoice) : room,
+          .room = member.is_set_aside || is_on_probation ? std::min(room, Room::kLastChoice) : room,
           .is_donor = has_movable_items && !is_being_probed && !member.is_away,
           .is_over_capacity = member.owned_items - member.outgoing_items > capacity_of(member) && has_movable_items,
           .is_active = is_active(member),
@@ -117,12 +119,17 @@ void Planner::reindex_worker(WorkerState* member) {
   if (!filing.is_over_capacity && was.is_over_capacity) over_capacity_workers_.erase(member->lease);
   if (filing.is_leaver) ++leaver_count_;
   if (was.is_leaver) --leaver_count_;
-  if (!member->is_registered && member->owned_items == 0 && member->incoming_items == 0) workers_.erase(member->lease);
+  if (member->is_registered || member->owned_items > 0 || member->incoming_items > 0) return;
+  away_workers_.erase(member->lease);
+  workers_on_probation_.erase(member->lease);
+  workers_.erase(member->lease);
 }
 
 void Planner::set_settings(Instant now, const Settings& settings) {
   const bool has_other_waits = settings.delay != settings_.delay || settings.rejoin_window != settings_.rejoin_window;
   settings_ = settings;
+  must_review_offers_ = true;
+  if (settings.start_wait == Duration()) start_wait_ends_at_ = Instant::min();
   std::vector<Entry*> withheld;
   if (has_other_waits) {
     for (const auto& [deadline, item] : item_deadlines_) withheld.push_back(items_.find(item));
@@ -146,6 +153,16 @@ void Planner::set_worker(Instant now, const std::string& name, const WorkerRegis
   WorkerState& member = worker_state_of(serving.lease, name);
   if (member.is_registered && member.name != name) serving_workers_.erase(member.name);
   const bool had_room = member.filed.room > Room::kLastChoice;
+  if (!member.is_registered && !serving.is_loaded_at_rebuild) {
+    member.joined_at = last_join_at_ = now;
+    if (serving_workers_.empty() && owned_count_ == 0 && settings_.start_wait > Duration())
+      start_wait_ends_at_ = now + settings_.start_wait;
+  }
+  if (serving.is_away && away_workers_.insert(member.lease).second) member.away_since = now;
+  if (!serving.is_away) away_workers_.erase(member.lease);
+  must_review_offers_ = true;
+  member.host = serving.host;
+  member.prepares = serving.prepares;
   member.name = name;
   member.record_written_at = serving.record_written_at;
   member.capacity = serving.capacity;
@@ -163,6 +180,7 @@ void Planner::set_worker(Instant now, const std::string& name, const WorkerRegis
     // A new session has taken over the worker's name, so the old session's items are recalled.
     REACHED(pool_worker_replaced);
     before->is_registered = false;
+    if (before->is_away) record_crash(now, *before);
     failures_.remove_worker(now, before->lease);
     reindex_worker(before);
   }
@@ -182,12 +200,14 @@ void Planner::set_worker(Instant now, const std::string& name, const WorkerRegis
   for (Entry* const entry : freed) reconsider_withheld_item(now, *entry);
 }
 
-void Planner::remove_worker(Instant now, const std::string& name) {
+void Planner::remove_worker(Instant now, const std::string& name, Cause cause) {
   const auto found = serving_workers_.find(name);
   if (found == serving_workers_.end()) return;
   WorkerState* const member = found->second;
   serving_workers_.erase(found);
   member->is_registered = false;
+  must_review_offers_ = true;
+  if (cause == Cause::kExpired) record_crash(now, *member);
   failures_.remove_worker(now, member->lease);
   reindex_worker(member);
   review_workers();
@@ -258,6 +278,12 @@ void Planner::enter_state(Entry& entry, ItemState state, Instant deadline) {
     case ItemState::kGranting:
       ++grants_in_flight_;
       break;
+    case ItemState::kOffered:
+      set_deadline(entry, deadline);
+      offered_items_.insert(entry.first);
+      ++item.owner->outgoing_items;
+      ++item.owner->offered_items;
+      break;
     case ItemState::kRecalling:
       set_deadline(entry, deadline);
       ++recalled_count_;
@@ -271,10 +297,10 @@ void Planner::enter_state(Entry& entry, ItemState state, Instant deadline) {
   if (item.next != nullptr) {
     ++item.next->incoming_items;
     item.next->load += item.weight;
-    if (state == ItemState::kRecalling) ++item.next->promised_items;
+    if (item.is_outgoing()) ++item.next->promised_items;
   }
   if (item.owner != nullptr) {
-    if (state != ItemState::kRecalling) item.owner->load += item.weight;
+    if (!item.is_outgoing()) item.owner->load += item.weight;
     ++item.owner->owned_items;
     ++owned_count_;
   }
@@ -292,6 +318,12 @@ void Planner::leave_state(Entry& entry) {
       break;
     case ItemState::kGranting:
       --grants_in_flight_;
+      break;
+    case ItemState::kOffered:
+      item_deadlines_.erase({histories_.at(&entry).deadline, entry.first});
+      offered_items_.erase(entry.first);
+      --item.owner->outgoing_items;
+      --item.owner->offered_items;
       break;
     case ItemState::kWithheld:
     case ItemState::kRecalling: {
@@ -312,10 +344,10 @@ void Planner::leave_state(Entry& entry) {
   if (item.next != nullptr) {
     --item.next->incoming_items;
     item.next->load -= item.weight;
-    if (item.state == ItemState::kRecalling) --item.next->promised_items;
+    if (item.is_outgoing()) --item.next->promised_items;
   }
   if (item.owner != nullptr) {
-    if (item.state != ItemState::kRecalling) item.owner->load -= item.weight;
+    if (!item.is_outgoing()) item.owner->load -= item.weight;
     --item.owner->owned_items;
     --owned_count_;
   }
@@ -328,7 +360,12 @@ bool Planner::has_item(ByteView name, Revision created) const {
 }
 
 void Planner::set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
-                       const std::optional<Loss>& recorded, uint32_t weight) {
+                       const std::optional<Loss>& recorded, uint32_t weight, const std::optional<Offer>& offer) {
+  if (offer) {
+    ended_offers_.emplace(name);  // until it is found to be of use
+  } else if (const auto ended = ended_offers_.find(name); ended != ended_offers_.end()) {
+    ended_offers_.erase(ended);
+  }
   Entry* found = items_.find(name);
   if (found == nullptr) {
     if (const auto ignored = ignored_items_.find(name); ignored != ignored_items_.end()) ignored_items_.erase(ignored);
@@ -353,18 +390,20 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   if (before.owner != nullptr && (!owner || owner->token != before.token)) end_ownership(now, before);
   unrecorded_losses_.erase(entry.first);
   if (owner) {
+    const bool is_same = before.token == owner->token;
     // Only the leader ends an item's wait, so a follower learns of that here.
     if (history != histories_.end()) {
       history->second = {.deadline = history->second.deadline,
                          .early_owner_losses = history->second.early_owner_losses,
-                         .failed_on = std::move(history->second.failed_on)};
+                         .failed_on = std::move(history->second.failed_on),
+                         .unprepared_until = is_same ? history->second.unprepared_until : Instant::min()};
     }
-    const bool is_same = before.token == owner->token;
     item.owner = &worker_state_of(owner->lease, owner->worker);
     item.token = owner->token;
     if (!is_same) item.granted_at_seconds = cause == Cause::kLoadedAtRebuild ? 0 : seconds_of(now);
     if (!is_same && item.granted_at_seconds != 0) ++item.owner->young_items[item.granted_at_seconds];
     const bool was_asked = before.state == ItemState::kRecalling && !before.is_unconfirmed;
+    const bool was_offered = is_same && before.state == ItemState::kOffered && !before.is_unconfirmed;
     if (!owner->next.empty()) {
       item.next = owner->next == kNoNextOwner ? nullptr : find_serving_worker(owner->next);
       // A recall for a worker that is already set aside is a probe, or an operator's move.
@@ -372,8 +411,15 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
       enter_state(entry, ItemState::kRecalling, is_same && was_asked ? due_before : now + kRecallTimeout);
     } else if (created == Revision() || created > owner->token) {
       enter_state(entry, ItemState::kStale);
+    } else if (WorkerState* const to = worker_of_offer(offer, owner->token)) {
+      item.next = to;
+      if (to != before.next) item.is_probe = to->is_set_aside;
+      must_review_offers_ = true;
+      enter_state(entry, ItemState::kOffered,
+                  was_offered && to == before.next ? due_before : now + settings_.prepare_time);
     } else {
       enter_state(entry, ItemState::kOwned);
+      if (was_offered) record_failed_offer(now, entry, *before.next);
     }
   } else {
     item.owner = nullptr;
@@ -397,6 +443,9 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
     if (created != Revision() || is_delayed(now, entry)) mark_item_free(now, entry);
   }
   if (item.next == nullptr) item.is_probe = false;
+  // What the worker has prepared must last until the item is granted to it.
+  if (offer && created != Revision() && item.next != nullptr && item.next->lease == offer->to)
+    ended_offers_.erase(entry.first);
   std::array<WorkerState*, 4> touched{before.owner, before.next, item.owner, item.next};
   std::ranges::sort(touched);
   const auto repeated = std::ranges::unique(touched);
@@ -522,7 +571,9 @@ void Planner::mark_item_free(Instant now, Entry& entry) {
 constexpr size_t kDeadlinesPerPlanMax = 1024;
 
 Instant Planner::end_waits(Instant now) {
-  if (item_deadlines_.size() == recalled_count_) return kNever;
+  if (now >= start_wait_ends_at_) start_wait_ends_at_ = Instant::min();
+  const Instant start = start_wait_ends_at_ == Instant::min() ? kNever : start_wait_ends_at_;
+  if (item_deadlines_.size() == recalled_count_ + offered_items_.size()) return start;
   std::vector<Entry*> due;
   for (const auto& [deadline, name] : item_deadlines_) {
     if (deadline > now || due.size() == kDeadlinesPerPlanMax) break;
@@ -531,7 +582,7 @@ Instant Planner::end_waits(Instant now) {
   for (Entry* const entry : due) reconsider_withheld_item(now, *entry);
   if (due.size() == kDeadlinesPerPlanMax) return now;
   const auto next = item_deadlines_.lower_bound({now + Duration(1), {}});
-  return next == item_deadlines_.end() ? kNever : next->first;
+  return next == item_deadlines_.end() ? start : std::min(start, next->first);
 }
 
 void Planner::process_deadlines(Instant now) {
@@ -542,6 +593,11 @@ void Planner::process_deadlines(Instant now) {
     WorkerState* const owner = item.owner;
     if (item.state == ItemState::kWithheld) {
       reconsider_withheld_item(now, entry);
+      continue;
+    }
+    if (item.state == ItemState::kOffered) {
+      ended_offers_.insert(entry.first);
+      set_deadline(entry, now + std::chrono::seconds(1));  // in case that set_item() finds the offer still there
       continue;
     }
     REACHED(pool_item_not_given_back);
@@ -583,8 +639,12 @@ std::optional<Planner::Summary> Planner::summary(ByteView name) const {
   const Entry* const found = items_.find(name);
   if (found == nullptr) return std::nullopt;
   const auto history = histories_.find(found);
+  if (found->second.owner != nullptr && found->second.owner->is_away) return Summary{.why = v1::OWNER_AWAY};
   switch (found->second.state) {
+    case ItemState::kOffered:
+      return Summary{.offered_to = found->second.next};
     case ItemState::kFree:
+      if (start_wait_ends_at_ != Instant::min()) return Summary{.why = v1::START_WAIT, .until = start_wait_ends_at_};
       if (found->second.next != nullptr || has_room_anywhere()) return Summary{.why = v1::BEING_PLACED};
       return Summary{.why = why_no_worker_is_available()};
     case ItemState::kGranting:
@@ -608,7 +668,10 @@ Planner::UnservedCounts Planner::unserved() const {
   UnservedCounts counts = withheld_counts_;
   counts[v1::SERVED] = 0;  // this slot counted deleted items, which are not reported
   counts[v1::BEING_PLACED] += reserved_items_.size() + grants_in_flight_;
-  if (has_room_anywhere()) {
+  for (const LeaseId lease : away_workers_) counts[v1::OWNER_AWAY] += workers_.at(lease).owned_items;
+  if (start_wait_ends_at_ != Instant::min()) {
+    counts[v1::START_WAIT] += free_items_.size() + failed_items_.size();
+  } else if (has_room_anywhere()) {
     counts[v1::BEING_PLACED] += free_items_.size() + failed_items_.size();
   } else {
     counts[why_no_worker_is_available()] += free_items_.size() + failed_items_.size();

@@ -5,6 +5,7 @@
 // of apportionment. With it, a new worker receives its share and no other item moves.
 //
 // planner.cc keeps the index, placement.cc chooses the steps, and failures.cc tells bad workers from bad items.
+// offers.cc follows the items that are being prepared, and probation.cc holds back newcomers that may crash.
 #pragma once
 
 #include <algorithm>
@@ -40,6 +41,9 @@ class Planner {
     Duration rejoin_window{};       // how long an item is reserved for a returning worker of the same name
     bool is_being_deleted = false;  // the pool is being deleted, so all items are recalled
     uint32_t moves_per_minute = 0;  // the pace of rebalancing; zero means no limit
+    Duration prepare_time = std::chrono::seconds(30);  // how long an offer waits for its answer
+    Duration start_wait{};                             // how long the first worker waits for more
+    friend bool operator==(const Settings&, const Settings&) = default;
   };
   // A session that serves the pool or still owns some of its items.
   struct Worker {
@@ -53,8 +57,10 @@ class Planner {
     bool is_drained = false;                 // its capacity is zero, but not by its own wish
     bool is_away = false;                    // its connection has closed, so it gets nothing and keeps what it has
     bool is_set_aside = false;               // it fails its items, so it is the last choice
+    bool prepares = false;  // it gets offers, and can wait for the offers of its own items when it ends
     uint32_t owned_items = 0;                // the number of items that the worker owns
-    uint32_t outgoing_items = 0;             // owned items that are being recalled
+    uint32_t outgoing_items = 0;             // owned items that are being offered or recalled
+    uint32_t offered_items = 0;              // outgoing items that are still being offered
     uint32_t late_items = 0;                 // outgoing items whose recall the leader has seen time out
     uint32_t incoming_items = 0;             // items that are on their way to this worker
     uint32_t promised_items = 0;             // the incoming items that another worker still owns
@@ -68,6 +74,11 @@ class Planner {
     LeaseId lease;
     ByteView worker;
     ByteView next;  // the next owner; empty unless the item is being recalled
+  };
+  // The record that asks a worker to prepare an item.
+  struct Offer {
+    LeaseId to;
+    Revision token;  // of the owner at that time
   };
   // When and to whom an item lost its last owner.
   struct Loss {
@@ -99,9 +110,12 @@ class Planner {
     bool takes_no_more = false;
     bool is_drained = false;
     bool is_away = false;
+    bool prepares = false;
+    std::string_view host{};  // empty if it is not known
+    bool is_loaded_at_rebuild = false;
   };
   void set_worker(Instant now, const std::string& name, const WorkerRegistration& serving);
-  void remove_worker(Instant now, const std::string& name);
+  void remove_worker(Instant now, const std::string& name, Cause cause = Cause::kOrdinaryChange);
   // No item is reserved for a worker that an operator has drained, whether it is present or not.
   void set_drained_name(Instant now, std::string_view name, bool is_drained);
   [[nodiscard]] bool keeps_items_for(std::string_view name) const;
@@ -110,7 +124,8 @@ class Planner {
   // A `created` revision of zero means that the item does not exist. `recorded` is the loss that the state has.
   // Each grant, recall and return needs a call of its own, in their order.
   void set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
-                const std::optional<Loss>& recorded = std::nullopt, uint32_t weight = 1);
+                const std::optional<Loss>& recorded = std::nullopt, uint32_t weight = 1,
+                const std::optional<Offer>& offer = std::nullopt);
   // Returns an item that was ignored because the pool was full, if there is room for it now. Pass it to set_item().
   [[nodiscard]] std::optional<std::string> take_ignored_item();
   // The workers that exist now are not to blame for what they lose soon after `at`.
@@ -129,6 +144,7 @@ class Planner {
     enum class Kind : uint8_t {
       kGrant,   // assigns the item to `worker`
       kRecall,  // asks `worker` to release the item, for `next` if that is set
+      kOffer,   // asks `next` to prepare the item, whose answer then recalls it
     };
     Kind kind = Kind::kGrant;
     ByteView item;
@@ -140,6 +156,8 @@ class Planner {
   // The planner assumes that the returned steps succeed until set_item() reports otherwise. Their pointers and views
   // are valid until the next change to the planner.
   [[nodiscard]] std::vector<Step> take_steps(Instant now, size_t steps_max);
+  // Returns the items whose offers are to be erased. Each stays until set_item() says that its offer is gone.
+  [[nodiscard]] const std::set<std::string, std::less<>>& ended_offers() const { return ended_offers_; }
   // Ends the waits of withheld items that are over, as take_steps() does on the leader. Returns when to call it again.
   [[nodiscard]] Instant end_waits(Instant now);
   // Returns withheld items whose loss is not in the state yet. Like steps, they are returned once.
@@ -155,6 +173,9 @@ class Planner {
   [[nodiscard]] size_t items() const { return items_.size(); }
   [[nodiscard]] size_t owned() const { return owned_count_; }
   [[nodiscard]] size_t recalled_count() const { return recalled_count_; }
+  [[nodiscard]] size_t offered_count() const { return offered_items_.size(); }
+  // Counts the ownerships that have ended since the pool was loaded.
+  [[nodiscard]] uint64_t move_count() const { return move_count_; }
   [[nodiscard]] size_t weighted_items() const { return weighted_count_; }
   // Counts the items that were ignored because the pool exceeded items_max.
   [[nodiscard]] size_t ignored_items() const { return ignored_items_.size(); }
@@ -162,6 +183,7 @@ class Planner {
     v1::Unserved why = v1::SERVED;
     Instant until = kNever;          // when the item's delay, back-off or recall ends
     bool is_recall_overdue = false;  // the leader has seen that the owner ignored a recall for a minute
+    const Worker* offered_to = nullptr;
   };
   // Returns nullopt for an unknown item.
   [[nodiscard]] std::optional<Summary> summary(ByteView name) const;
@@ -171,6 +193,11 @@ class Planner {
   // Only the leader acts on deadlines, so these compare them with `now` themselves.
   [[nodiscard]] WorkerTroubles workers_set_aside(Instant now) const;
   [[nodiscard]] WorkerTroubles late_workers(Instant now) const;
+  struct Probation {
+    Instant ends_at;
+    Instant trial_at;  // from then on the worker gets one item
+  };
+  [[nodiscard]] std::map<LeaseId, Probation> probations(Instant now) const;
 
   // `in_flight` has the items that the command in flight changes.
   void check_state(StateCheck& check, const std::string& pool, const std::vector<std::string>& in_flight) const;
@@ -188,6 +215,7 @@ class Planner {
     kGranting,  // a grant has been proposed
     kOwned,
     kStale,      // still owned, although the item's key was deleted or recreated
+    kOffered,    // `next` has been asked to prepare the item, and the owner knows nothing
     kRecalling,  // the owner has been asked to release the item
   };
   struct Item {
@@ -202,6 +230,7 @@ class Planner {
     bool is_unconfirmed = false;  // take_steps() set this state, and the keyspace has not confirmed it yet
     bool is_probe = false;        // it is meant for `next`, although that worker is set aside
     bool has_failed = false;      // it is free, and its last owner has failed it
+    [[nodiscard]] bool is_outgoing() const { return state == ItemState::kOffered || state == ItemState::kRecalling; }
   };
   using Entry = std::pair<const std::string, Item>;
   // The items of one state. Those of weight 1 are in no order, and take constant time.
@@ -248,6 +277,7 @@ class Planner {
     Instant withheld_until = Instant::min();
     uint32_t early_owner_losses = 0;  // counts consecutive owners that were lost soon after the grant
     std::vector<LeaseId> failed_on;   // the last few sessions that failed it, the latest at the end
+    Instant unprepared_until = Instant::min();  // an offer has come to nothing, so `failed_on` counts until then
     v1::Unserved why = v1::SERVED;
     std::string previous_owner;  // the name of the previous owner
     Duration kept_for{};         // as in Loss
@@ -277,7 +307,7 @@ class Planner {
   };
   enum class Room : uint8_t {
     kNone,
-    kLastChoice,  // the worker is set aside
+    kLastChoice,  // the worker is set aside or on probation
     kPromised,    // only for an item without an owner, because it is promised to recalled items or the worker is late
     kSpare,
   };
@@ -294,6 +324,10 @@ class Planner {
   struct WorkerState : Worker {
     ItemList movable_items;
     std::map<uint32_t, uint32_t> young_items;  // counts its items by granted_at_seconds, until they have lasted
+    std::string host;
+    Instant joined_at = Instant::min();  // stays so if this server has not seen the worker come
+    Instant away_since{};
+    std::optional<uint32_t> items_on_probation;  // how many it may take, except as the last choice; set by the leader
     Filing filed;
     [[nodiscard]] WorkerFailures::Who who() const { return {lease, name}; }
   };
@@ -301,6 +335,10 @@ class Planner {
   struct Level {
     uint64_t load = 0;
     uint64_t weight = 0;
+  };
+  struct Crash {
+    Instant at;
+    Duration life{};
   };
   using Ranking = std::set<LoadRank, LeastLoadedFirst>;
 
@@ -350,10 +388,22 @@ class Planner {
   void probe_workers(Instant now, std::vector<Step>& steps, size_t steps_max);
   [[nodiscard]] Entry* pick_probe(Instant now, const WorkerState& member);
 
+  // ---- offers.cc ----
+  [[nodiscard]] bool may_offer(Instant now, const Entry& entry, const WorkerState& to) const;
+  [[nodiscard]] bool is_offer_wanted(const WorkerState& owner, const WorkerState& to) const;
+  [[nodiscard]] WorkerState* worker_of_offer(const std::optional<Offer>& offer, Revision token);
+  void record_failed_offer(Instant now, Entry& entry, const WorkerState& to);
+  void review_offers();
+
+  // ---- probation.cc ----
+  void record_crash(Instant now, const WorkerState& member);
+  void review_probations(Instant now);
+
   // ---- placement.cc ----
   void plan_again_at(Instant at) { plan_again_at_ = std::min(plan_again_at_, at); }
   [[nodiscard]] WorkerState* choose_worker(Instant now, const Entry& entry, Room room_min);
   void grant(Entry& entry, WorkerState& to, std::vector<Step>& steps);
+  // Offers the item first, if `next` prepares.
   void recall(Instant now, Entry& entry, WorkerState* next, std::vector<Step>& steps);
   void grant_free_items(Instant now, std::vector<Step>& steps, size_t steps_max);
   void grant_to_last_choices(Instant now, std::vector<Step>& steps, size_t steps_max);
@@ -375,6 +425,7 @@ class Planner {
   Instant loaded_at_{};
   Instant leavers_return_by_{};  // when the last recall from a worker that has left times out
   Instant outage_at_{};
+  Instant start_wait_ends_at_ = Instant::min();  // it is reset when that time has come
   Instant last_paced_move_at_ = Instant::min();
   Instant plan_again_at_ = kNever;  // for a probe, or a move that had to wait
   Items items_;
@@ -384,11 +435,14 @@ class Planner {
   uint64_t failed_item_draws_ = 0;
   ItemList reserved_items_;  // free items that are reserved for a particular worker
   ItemList stale_items_;
-  // the deadlines of items that are withheld or being recalled
+  // the deadlines of items that are withheld, or being offered or recalled
   std::set<std::pair<Instant, std::string_view>> item_deadlines_;
   // The withheld items by awaited_worker_of(). The workers' names point into histories_.
   std::set<std::pair<std::string_view, std::string_view>> awaiting_items_;
   std::set<std::string, std::less<>> unrecorded_losses_;
+  std::set<std::string_view> offered_items_;
+  std::set<std::string, std::less<>> ended_offers_;
+  bool must_review_offers_ = false;
 
   std::map<LeaseId, WorkerState> workers_;
   std::map<std::string, WorkerState*, std::less<>> serving_workers_;
@@ -399,6 +453,11 @@ class Planner {
   std::set<std::string, std::less<>> drained_names_;
   std::set<LeaseId> over_capacity_workers_;
   WorkerFailures failures_;
+  std::set<LeaseId> away_workers_;
+  std::set<LeaseId> workers_on_probation_;
+  std::map<std::string, std::array<Crash, 2>, std::less<>> last_crashes_by_host_;
+  Instant last_join_at_ = Instant::min();
+  uint64_t move_count_ = 0;
 
   size_t weighted_count_ = 0;
   size_t owned_count_ = 0;

@@ -55,9 +55,11 @@ class PoolCall : public ReadModifyWriteCall {
     fail(native_error(keyspace::GrpcCode::kNotFound, reason::kNoPool,
                       fmt::format("the pool {} is being deleted", pool())));
   }
-  [[nodiscard]] bool check_waits(uint32_t delay_ms, uint32_t rejoin_ms) {
-    return check(delay_ms <= kPoolDelayMsMax, "a delay is at most a minute") &&
-           check(rejoin_ms <= kPoolRejoinMsMax, "rejoin is at most ten minutes");
+  [[nodiscard]] bool check_waits(const auto& settings) {
+    return check(settings.delay_ms() <= kPoolDelayMsMax, "a delay is at most a minute") &&
+           check(settings.rejoin_ms() <= kPoolRejoinMsMax, "rejoin is at most ten minutes") &&
+           check(settings.prepare_ms() <= kPoolPrepareMsMax, "the time to prepare is at most ten minutes") &&
+           check(settings.start_wait_ms() <= kPoolStartWaitMsMax, "the wait at a start is at most a minute");
   }
   // Only the leader knows for sure. Another server may have started after the losses, and then expects a grant.
   [[nodiscard]] bool may_be_held_back(const std::string& item) {

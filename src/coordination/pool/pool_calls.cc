@@ -1,6 +1,7 @@
 #include "coordination/pool/pool_calls.h"
 
 #include <algorithm>
+#include <map>
 #include <optional>
 #include <utility>
 
@@ -36,6 +37,7 @@ void add_counts(Instant now, const Planner& planner, size_t troubles_max, v1::Po
   out.set_weighted_items(static_cast<int64_t>(planner.weighted_items()));
   out.set_items(static_cast<int64_t>(planner.items()));
   out.set_asked_back(static_cast<int64_t>(planner.recalled_count()));
+  out.set_offered(static_cast<int64_t>(planner.offered_count()));
   const Planner::UnservedCounts counts = planner.unserved();
   for (size_t why = 0; why < counts.size(); ++why) {
     size_t items = counts[why];
@@ -54,11 +56,13 @@ std::optional<v1::Error> refusal_of_new_pool(const keyspace::KeyspaceView& view,
                       "the namespace has reached its limit of pools, which is at most 1,000");
 }
 
-// Sets those of the two waits that `from` has.
+// Sets those of the waits that `from` has.
 template <class Settings>
 Settings with_waits(Settings settings, const auto& from) {
   if (from.has_delay_ms()) settings.set_delay_ms(from.delay_ms());
   if (from.has_rejoin_ms()) settings.set_rejoin_ms(from.rejoin_ms());
+  if (from.has_prepare_ms()) settings.set_prepare_ms(from.prepare_ms());
+  if (from.has_start_wait_ms()) settings.set_start_wait_ms(from.start_wait_ms());
   return settings;
 }
 
@@ -68,7 +72,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
 
  protected:
   bool validate_request() override {
-    return check_waits(request().settings().delay_ms(), request().settings().rejoin_ms()) &&
+    return check_waits(request().settings()) &&
            check(!request().settings().ends(), "use Delete instead of setting `ends`");
   }
   bool needs_pool() const override { return false; }
@@ -104,7 +108,7 @@ class DeclarePoolCall final : public PoolCall<v1::DeclarePool> {
   using PoolCall::PoolCall;
 
  protected:
-  bool validate_request() override { return check_waits(request().delay_ms(), request().rejoin_ms()); }
+  bool validate_request() override { return check_waits(request()); }
   bool needs_pool() const override { return false; }
   bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
     const bool exists = view().get(pool_key(pool())).has_value();
@@ -112,6 +116,8 @@ class DeclarePoolCall final : public PoolCall<v1::DeclarePool> {
     v1::UpdatePool present;
     if (settings.delay_ms() != 0) present.set_delay_ms(settings.delay_ms());
     if (settings.rejoin_ms() != 0) present.set_rejoin_ms(settings.rejoin_ms());
+    if (settings.prepare_ms() != 0) present.set_prepare_ms(settings.prepare_ms());
+    if (settings.start_wait_ms() != 0) present.set_start_wait_ms(settings.start_wait_ms());
     v1::UpdatePool news = with_waits(v1::UpdatePool(), request());
     CommandBuilder command;
     plan_ = plan_declaration(view(), pool(), request().declarer(), exists ? &present : nullptr, news, command);
@@ -149,7 +155,7 @@ class UpdatePoolCall final : public PoolCall<v1::UpdatePool> {
   using PoolCall::PoolCall;
 
  protected:
-  bool validate_request() override { return check_waits(request().delay_ms(), request().rejoin_ms()); }
+  bool validate_request() override { return check_waits(request()); }
   bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
     const v1::PoolSettings& changed = *updated_.mutable_settings() = with_waits(settings, request());
     if (settings.ends()) {
@@ -233,6 +239,11 @@ class DescribePoolCall final : public PoolCall<v1::DescribePool> {
       // The planner also remembers a worker that has left while items were on their way to it.
       if (worker.is_registered || worker.owned_items > 0) workers.push_back(describe(worker));
     });
+    const std::map<LeaseId, Planner::Probation> probations = known->probations(host().now());
+    for (v1::WorkerDescription& worker : workers) {
+      if (const auto found = probations.find(LeaseId(worker.session())); found != probations.end())
+        worker.set_probation_ms(std::max<int64_t>(to_milliseconds(found->second.ends_at - host().now()), 1));
+    }
     std::ranges::sort(workers, {}, &v1::WorkerDescription::name);
     for (v1::WorkerDescription& worker : workers) *out.add_workers() = std::move(worker);
     answer(out.SerializeAsString());
@@ -245,7 +256,8 @@ class DescribePoolCall final : public PoolCall<v1::DescribePool> {
     out.set_name(worker.name);
     out.set_session(worker.lease.value());
     out.set_items(worker.owned_items);
-    out.set_asked_back(worker.outgoing_items);
+    out.set_asked_back(worker.outgoing_items - worker.offered_items);
+    out.set_is_away(worker.is_away);
     out.set_weight(worker.weight);
     out.set_load(static_cast<int64_t>(worker.load));
     out.set_has_left(!worker.is_registered);
@@ -307,13 +319,16 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
     const Planner* const known = planner();
     const std::optional<Planner::Summary> summary = known == nullptr ? std::nullopt : known->summary(item);
     if (owner) {
-      if (request().unsettled() && owner->next.empty()) return true;
+      const Planner::Summary standing = summary.value_or(Planner::Summary());
+      if (standing.why == v1::OWNER_AWAY) out.set_why(v1::OWNER_AWAY);
+      if (standing.offered_to != nullptr) out.set_offered_to(standing.offered_to->name);
+      if (request().unsettled() && owner->next.empty() && out.why() == v1::SERVED && out.offered_to().empty())
+        return true;
       out.set_worker(owner->worker);
       out.set_token(owner->token.value());
       host().ages().of_revision(host().now(), owner->token).write_to(out);
       out.set_next(owner->next);
-      const Planner::Summary recall = summary.value_or(Planner::Summary());
-      out.set_late(recall.is_recall_overdue || recall.until <= host().now());
+      out.set_late(standing.is_recall_overdue || standing.until <= host().now());
     } else if (known == nullptr) {
       out.set_why(v1::BEING_LOOKED_AT);
     } else if (!summary) {
@@ -326,6 +341,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
       if (!is_over && summary->until != kNever) out.set_for_ms(to_milliseconds(summary->until - now));
     }
     add_error(state, item, out);
+    if (request().failed() && out.error().empty()) return true;
     const int most = static_cast<int>(request().count() == 0 ? kPageEntriesMax : request().count());
     // The next page begins after the last name of this one, which must therefore be exact.
     if (out.item() != item && list_.items_size() == most - 1) return true;
@@ -368,21 +384,24 @@ class MoveItemCall final : public PoolCall<v1::MoveItem> {
       fail_as_deleted();
     } else if (owner && (item_created_at(view(), pool(), item) == Revision())) {
       fail(native_error(GrpcCode::kNotFound, reason::kNoItem, fmt::format("{} of {} has been deleted", item, pool())));
-    } else if (const std::string why = why_no_room(*to, owner); !why.empty()) {
+    } else if (const std::string why = why_no_room(*to, owner); !why.empty() && !is_offered_to(*to)) {
       fail(native_error(GrpcCode::kFailedPrecondition, reason::kWorkerHasNoRoom,
                         fmt::format("the worker {} of {} {}", to->name, pool(), why)));
     } else if (!owner) {
       write_command(encode_item_release(view(), pool(), item, request().to()));
-    } else if (owner->next == request().to()) {
+    } else if (owner->next == request().to() || is_offered_to(*to)) {
       done();
     } else {
-      write_command(encode_move(view(), pool(), *owner, request().to()));
+      write_command(encode_move(view(), pool(), item, *owner, *to));
     }
     return true;
   }
   void done() override { answer(move_response_.SerializeAsString()); }
 
  private:
+  [[nodiscard]] bool is_offered_to(const Planner::Worker& to) const {
+    return planner()->summary(request().item()).value_or(Planner::Summary()).offered_to == &to;
+  }
   [[nodiscard]] static std::string why_no_room(const Planner::Worker& to, const std::optional<OwnedItem>& owner) {
     if (to.takes_no_more) return "lacks the permission to serve it";
     if (to.is_drained) return "is drained";

@@ -16,5 +16,6 @@ extern const InspectionFactory kListPools;
 extern const InspectionFactory kListItems;
 extern const InspectionFactory kMoveItem;
 extern const InspectionFactory kDrainWorker;
+extern const InspectionFactory kAnswerOffer;  // answer_offer_call.cc
 
 }  // namespace conclave::coordination

@@ -58,16 +58,24 @@ std::optional<OwnedItem> owner_of_item(const keyspace::View& view, ByteView pool
                    .next = std::string(value.next)};
 }
 
-std::string encode_move(const keyspace::View& view, ByteView pool, const OwnedItem& owner, ByteView to) {
-  const std::string key = worker_record_key(pool, to);
+std::string encode_move(const keyspace::View& view, ByteView pool, ByteView item, const OwnedItem& owner,
+                        const Planner::Worker& to) {
+  const std::string key = worker_record_key(pool, to.name);
   const keyspace::Record& worker = *view.system_record(key);
   // Rewriting the worker's record keeps two moves from counting on the same room.
-  return CommandBuilder()
-      .if_create_revision(owner.key, owner.token)
-      .if_record_written_at(key, worker.last_write_index)
-      .put_record(key, worker.value, worker.lease)
-      .put(owner.key, encode_owner(owner.worker, to), owner.lease)
-      .build();
+  CommandBuilder command;
+  command.if_record_written_at(key, worker.last_write_index).put_record(key, worker.value, worker.lease);
+  if (to.prepares && owner.next.empty()) {
+    add_offer(pool, item, owner.token, to, command);
+  } else {
+    command.if_create_revision(owner.key, owner.token).put(owner.key, encode_owner(owner.worker, to.name), owner.lease);
+  }
+  return command.build();
+}
+
+void add_offer(ByteView pool, ByteView item, Revision token, const Planner::Worker& to, CommandBuilder& command) {
+  command.if_create_revision(ownership_key(pool, item), token)
+      .put_record(offer_record_key(pool, item), encode(OfferRecord{.token = token, .worker = to.name}), to.lease);
 }
 
 std::optional<std::string> encode_drain(const keyspace::View& view, ByteView pool, ByteView worker, bool undo,

@@ -9,6 +9,7 @@
 #include "base/types.h"
 #include "conclave/v1/pool.pb.h"
 #include "coordination/common/command_builder.h"
+#include "coordination/pool/planner.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
@@ -32,7 +33,9 @@ struct OwnedItem {
 };
 [[nodiscard]] std::optional<OwnedItem> owner_of_item(const keyspace::View& view, ByteView pool, ByteView item);
 // Builds a command that recalls the item from its owner so that the worker `to` gets it, which must exist.
-[[nodiscard]] std::string encode_move(const keyspace::View& view, ByteView pool, const OwnedItem& owner, ByteView to);
+[[nodiscard]] std::string encode_move(const keyspace::View& view, ByteView pool, ByteView item, const OwnedItem& owner,
+                                      const Planner::Worker& to);
+void add_offer(ByteView pool, ByteView item, Revision token, const Planner::Worker& to, CommandBuilder& command);
 
 // Releases the held-back item, preferably for the worker `to`, or all such items if `item` is empty. The pool must
 // exist.

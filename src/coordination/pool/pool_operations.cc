@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/feature_levels.h"
 #include "base/mark.h"
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
@@ -103,6 +104,7 @@ Plan ServeOperation::plan(const OperationContext& context) {
   }
   const std::string record_key = worker_record_key(serve.pool(), serve.worker());
   WorkerRecord record = record_of(serve);
+  record.prepares = serve.prepares() && feature_level_of(view) >= kOffersFeatureLevel;
   WorkerRecord before;
   const keyspace::Record* const known = view.system_record(record_key);
   // An operator's drain stays in effect until the worker starts anew. One that has only lost its session says

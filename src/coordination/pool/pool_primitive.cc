@@ -16,8 +16,9 @@ PoolPrimitive::PoolPrimitive(const SessionParts& parts, SessionMembers& members,
       backend_(parts.backend),
       items_(backend_, parts.registry),
       pools_(timers, permission_check_of(backend_)),
-      review_(kWorkerRecordPrefix,
-              [this](Instant now, const keyspace::View& view, ByteView key) { pools_.on_record(now, view, key); }) {
+      review_(kWorkerRecordPrefix, [this](Instant now, const keyspace::View& view, ByteView key) {
+        pools_.on_record(now, view, key, false);
+      }) {
   parts.operations.add(v1::SessionRequest::kServe, std::make_unique<ServeOperation>(parts.backend, members, items_));
   parts.operations.add(v1::SessionRequest::kStopServing,
                        std::make_unique<StopServingOperation>(parts.backend, members));
@@ -27,10 +28,12 @@ PoolPrimitive::PoolPrimitive(const SessionParts& parts, SessionMembers& members,
 void PoolPrimitive::on_applied(Instant now, const keyspace::Applied& applied) {
   const keyspace::View& view = backend_.view();
   for (const keyspace::RecordChange& change : applied.effects.records) {
-    pools_.on_record(now, view, change.key);
+    pools_.on_record(now, view, change.key, is_expiry(applied));
+    items_.on_record(change.key);
     review_.on_record(now, view, change.key);
   }
   follow_events(now, applied);
+  items_.finish_entry();
   pools_.after_entry(now, view, options_.pool_keys_per_turn);
 }
 
@@ -41,7 +44,6 @@ void PoolPrimitive::follow_events(Instant now, const keyspace::Applied& applied)
     pools_.on_event(now, backend_.view(), *event, has_expired_sessions);
     items_.on_event(*event);
   }
-  items_.finish_entry();
 }
 
 std::optional<Proposal> PoolPrimitive::next_proposal(Instant now) {
@@ -74,7 +76,8 @@ void PoolPrimitive::work(Instant now) {
 void PoolPrimitive::add_metrics(const keyspace::Store& /*store*/, Instant now, std::string& out) const {
   if (pools_.term() == Term()) return;
   const auto add = [&](std::string_view name, std::string_view help, auto lines) {
-    out += fmt::format("# HELP conclave_pool_{0} {1}\n# TYPE conclave_pool_{0} gauge\n", name, help);
+    out += fmt::format("# HELP conclave_pool_{0} {1}\n# TYPE conclave_pool_{0} {2}\n", name, help,
+                       name.ends_with("_total") ? "counter" : "gauge");
     pools_.for_each([&](const std::string& pool, const Planner& planner) { lines(escape_label(pool), planner); });
   };
   add("items", "Items of a pool.", [&](const std::string& pool, const Planner& planner) {
@@ -84,7 +87,27 @@ void PoolPrimitive::add_metrics(const keyspace::Store& /*store*/, Instant now, s
       [&](const std::string& pool, const Planner& planner) {
         out += fmt::format("conclave_pool_items_asked_back{{pool=\"{}\"}} {}\n", pool, planner.recalled_count());
       });
-  add("items_unserved", "Items that have no worker, by reason.", [&](const std::string& pool, const Planner& planner) {
+  add("items_offered", "Items that their next worker is preparing.",
+      [&](const std::string& pool, const Planner& planner) {
+        out += fmt::format("conclave_pool_items_offered{{pool=\"{}\"}} {}\n", pool, planner.offered_count());
+      });
+  add("moves_total", "Items that have left their worker, whether handed over, failed or lost.",
+      [&](const std::string& pool, const Planner& planner) {
+        out += fmt::format("conclave_pool_moves_total{{pool=\"{}\"}} {}\n", pool, planner.move_count());
+      });
+  add("workers", "Workers of a pool, by whether they are connected or away.",
+      [&](const std::string& pool, const Planner& planner) {
+        size_t connected = 0;
+        size_t away = 0;
+        planner.for_each_worker([&](const Planner::Worker& worker) {
+          if (worker.is_registered) ++(worker.is_away ? away : connected);
+        });
+        out += fmt::format(
+            "conclave_pool_workers{{pool=\"{0}\",state=\"connected\"}} {1}\n"
+            "conclave_pool_workers{{pool=\"{0}\",state=\"away\"}} {2}\n",
+            pool, connected, away);
+      });
+  add("items_unserved", "Items that nobody serves, by reason.", [&](const std::string& pool, const Planner& planner) {
     Planner::UnservedCounts counts = planner.unserved();
     counts[v1::NOT_SERVABLE] += planner.ignored_items();
     for (size_t why = 0; why < counts.size(); ++why) {

@@ -24,11 +24,7 @@ void Pools::check_state(StateCheck& check) const {
     const auto found = pools_.find(name);
     if (!check.expect(found != pools_.end() && found->second->is_loaded, "it is not loaded")) return;
     const Pool& pool = *found->second;
-    const Planner::Settings& settings = pool.planner.settings();
-    check.expect(settings.delay == with_drift_margin(std::chrono::milliseconds(written->delay_ms())) &&
-                     settings.rejoin_window == with_drift_margin(std::chrono::milliseconds(written->rejoin_ms())) &&
-                     settings.is_being_deleted == written->ends() &&
-                     settings.moves_per_minute == balance_of(check.view(), name).moves_per_minute,
+    check.expect(pool.planner.settings() == planner_settings_of(check.view(), name, *written),
                  "its settings differ from its key");
     check.expect(pool.has_command_in_flight || pool.items.empty(), "it has items in flight without a command");
     if (pool.deadline != kNever) {
@@ -139,6 +135,7 @@ void Planner::check_state(StateCheck& check, const std::string& pool, const std:
   check.expect_count("owned items", owned_count_, totals.owned);
   check.expect_count("weighted items", weighted_count_, totals.weighted);
   check.expect_count("recalled items", recalled_count_, totals.states[ItemState::kRecalling]);
+  check.expect_count("offered items", offered_items_.size(), totals.states[ItemState::kOffered]);
   check.expect_count("grants in flight", grants_in_flight_, totals.states[ItemState::kGranting]);
   check.expect_count("free items", free_items_.size() + failed_items_.size(),
                      totals.states[ItemState::kFree] - totals.reserved);
@@ -176,6 +173,11 @@ void Planner::check_item_against_keys(StateCheck& check, const std::string& pool
       !has_unowned_state && item.owner != nullptr && item.owner->lease == owner->lease && item.token == owner->create,
       "item {} differs from its ownership key", name);
   if (is_in_flight) return;
+  const keyspace::Record* const offer = check.view().system_record(offer_record_key(pool, name));
+  const bool is_offer_of_use = offer != nullptr && item.next != nullptr && item.next->lease == offer->lease;
+  check.expect(
+      is_offer_of_use || (item.state != ItemState::kOffered && (offer == nullptr || ended_offers_.contains(name))),
+      "the index is wrong about the offer of {}", name);
   const bool is_recalled = !owner_value_of(owner->value).next.empty();
   const bool is_stale = item.created == Revision() || item.created > item.token;
   check.expect((item.state == ItemState::kRecalling) == is_recalled, "the index is wrong about the recall of {}", name);
@@ -200,8 +202,8 @@ void Planner::check_item_filing(StateCheck& check, const Entry& entry, Totals& t
     Totals::OfWorker& owner = totals.workers[item.owner];
     ++owner.owned;
     ++owner.granted_at[item.granted_at_seconds];
-    if (item.state != ItemState::kRecalling) owner.load += item.weight;
-    if (item.state == ItemState::kRecalling) ++owner.outgoing;
+    if (!item.is_outgoing()) owner.load += item.weight;
+    if (item.is_outgoing()) ++owner.outgoing;
     if (item.state == ItemState::kRecalling && item_deadlines_.contains({kNever, name})) ++owner.late;
     if (item.state == ItemState::kOwned) {
       ++owner.movable;
@@ -291,6 +293,14 @@ void SessionItems::check_state(StateCheck& check) const {
     total += owned;
   }
   check.expect_count("ownerships", ownerships_.size(), total);
+  size_t offers = 0;
+  check.for_each_record(std::string(kOfferRecordPrefix), [&](ByteView key, const keyspace::Record& record) {
+    if (!keys_by_session_.contains(session_of(record.lease))) return;
+    ++offers;
+    const auto known = offers_.find(key);
+    check.expect(known != offers_.end() && known->second.number == record.last_write_index, "{} is not tracked", key);
+  });
+  check.expect_count("offers", offers_.size(), offers);
   check.expect_count("unprocessed changes", changed_keys_.size() + keys_with_new_values_.size(), 0);
 }
 

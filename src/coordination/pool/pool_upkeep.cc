@@ -89,6 +89,20 @@ bool add_erasures_of_weights(const keyspace::View& view, ByteView pool, const st
   return count > 0;
 }
 
+// The worker's answer may have recalled the item meanwhile, and it then needs what it has prepared.
+bool add_erasures_of_offers(const keyspace::View& view, ByteView pool, const std::set<std::string, std::less<>>& items,
+                            CommandBuilder& command) {
+  size_t count = 0;
+  for (auto item = items.begin(); item != items.end() && count < kUpkeepRecordsPerCommandMax; ++item, ++count) {
+    const std::string key = offer_record_key(pool, *item);
+    const std::optional<keyspace::KeyValue> owner = find_owner(view, pool, *item);
+    command.if_record_written_at(key, written_at(view, key))
+        .if_mod_revision(ownership_key(pool, *item), owner ? owner->mod : Revision())
+        .erase_record(key);
+  }
+  return count > 0;
+}
+
 bool add_erasures_of_pool(const keyspace::View& view, ByteView pool, CommandBuilder& command) {
   size_t left = kUpkeepRecordsPerCommandMax;
   const auto erase = [&](ByteView key, const keyspace::Record& /*record*/) {
@@ -96,7 +110,7 @@ bool add_erasures_of_pool(const keyspace::View& view, ByteView pool, CommandBuil
     return --left > 0;
   };
   for (const std::string_view kind : {kLossTimerPrefix, kDrainMarkPrefix, kDrainTimerPrefix, kWeightRecordPrefix,
-                                      kFailingRecordPrefix, kItemErrorTimerPrefix}) {
+                                      kFailingRecordPrefix, kItemErrorTimerPrefix, kOfferRecordPrefix}) {
     view.scan_records(part_record_key(kind, pool, {}), {}, left, erase);
     if (left == 0) return false;
   }

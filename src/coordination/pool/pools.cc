@@ -9,6 +9,7 @@
 #include "coordination/common/command_builder.h"
 #include "coordination/common/outage.h"
 #include "coordination/common/recipe.h"
+#include "coordination/pool/pool_commands.h"
 #include "coordination/pool/pool_upkeep.h"
 #include "coordination/timer/timers.h"
 #include "coordination/work/balance_records.h"
@@ -25,14 +26,24 @@ constexpr size_t kStepsPerCommandMax = keyspace::kQueuedRevisionEventsMax;
 // A failed proposal is planned again after this delay.
 constexpr Duration kRetryDelay = milliseconds(100);
 
-Planner::Settings settings_of(const v1::PoolSettings& settings, const BalanceRecord& balance) {
-  return {.delay = with_drift_margin(milliseconds(settings.delay_ms())),
-          .rejoin_window = with_drift_margin(milliseconds(settings.rejoin_ms())),
-          .is_being_deleted = settings.ends(),
-          .moves_per_minute = balance.moves_per_minute};
+std::optional<Planner::Offer> offer_of(const keyspace::View& view, ByteView pool, ByteView item) {
+  const keyspace::Record* const record =
+      view.may_have_records(kOfferRecordPrefix) ? view.system_record(offer_record_key(pool, item)) : nullptr;
+  OfferRecord offer;
+  if (record == nullptr || !decode(record->value, offer)) return std::nullopt;
+  return Planner::Offer{.to = record->lease, .token = offer.token};
 }
 
 }  // namespace
+
+Planner::Settings planner_settings_of(const keyspace::View& view, ByteView pool, const v1::PoolSettings& settings) {
+  return {.delay = with_drift_margin(milliseconds(settings.delay_ms())),
+          .rejoin_window = with_drift_margin(milliseconds(settings.rejoin_ms())),
+          .is_being_deleted = settings.ends(),
+          .moves_per_minute = balance_of(view, pool).moves_per_minute,
+          .prepare_time = milliseconds(settings.prepare_ms() == 0 ? kPoolPrepareMsDefault : settings.prepare_ms()),
+          .start_wait = milliseconds(settings.start_wait_ms())};
+}
 
 // ---- The index ----
 
@@ -80,9 +91,12 @@ void Pools::on_event(Instant now, const keyspace::View& view, const keyspace::Ve
   owner_changes_.emplace_back(std::move(changed), std::move(ownership));
 }
 
-void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
-  if (const std::optional<PoolItemName> lost = parse_loss_timer_key(key)) {
-    if (pools_.contains(lost->pool)) pending_changes_.push_back({std::string(lost->pool), std::string(lost->item)});
+void Pools::on_record(Instant now, const keyspace::View& view, ByteView key, bool expired) {
+  std::optional<PoolItemName> changed = parse_loss_timer_key(key);
+  if (!changed) changed = parse_part_record_key(kOfferRecordPrefix, key);
+  if (changed) {
+    if (pools_.contains(changed->pool))
+      pending_changes_.push_back({std::string(changed->pool), std::string(changed->item)});
   } else if (key.starts_with(kPoolSequencerRecordPrefix)) {
     const auto found = pools_.find(key.substr(kPoolSequencerRecordPrefix.size()));
     const keyspace::Record* const record = view.system_record(key);
@@ -103,7 +117,7 @@ void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
     found->second->planner.set_drained_name(now, drained->worker, is_drain_remembered(view, *drained));
     pools_to_plan_.insert(found->first);
   } else {
-    refresh_worker(now, view, key);
+    refresh_worker(now, view, key, expired ? Planner::Cause::kExpired : Planner::Cause::kOrdinaryChange);
   }
 }
 
@@ -128,7 +142,7 @@ void Pools::on_outage(Instant now) {
   for (const auto& [name, pool] : pools_) pool->planner.on_outage(now);
 }
 
-void Pools::refresh_worker(Instant now, const keyspace::View& view, ByteView key) {
+void Pools::refresh_worker(Instant now, const keyspace::View& view, ByteView key, Planner::Cause cause) {
   const std::optional<WorkerName> name = parse_worker_record_key(key);
   if (!name) return;
   const auto found = pools_.find(name->pool);
@@ -137,24 +151,24 @@ void Pools::refresh_worker(Instant now, const keyspace::View& view, ByteView key
   pools_to_plan_.insert(found->first);
   const Planner::Worker* const before = planner.find_worker(name->worker);
   const LeaseId lease_before = before == nullptr ? LeaseId() : before->lease;
-  read_worker(now, view, key, *name, planner);
+  read_worker(now, view, key, *name, cause, planner);
   const Planner::Worker* const after = planner.find_worker(name->worker);
   if (!lease_before.is_set() || (after != nullptr && after->lease == lease_before)) return;
   // Two concurrent Serves can give a session two names. When it loses one, it serves under the other.
   const std::string prefix = worker_record_key(name->pool, {});
   view.scan_lease_records(lease_before, prefix, 1, [&](ByteView other, const keyspace::Record&) {
-    if (other != key && other.starts_with(prefix)) refresh_worker(now, view, other);
+    if (other != key && other.starts_with(prefix)) refresh_worker(now, view, other, cause);
     return false;
   });
 }
 
 void Pools::read_worker(Instant now, const keyspace::View& view, ByteView key, const WorkerName& name,
-                        Planner& planner) {
+                        Planner::Cause cause, Planner& planner) {
   const std::string worker(name.worker);
   const keyspace::Record* const record = view.system_record(key);
   WorkerRecord decoded;
   if (record == nullptr || !decode(record->value, decoded)) {
-    planner.remove_worker(now, worker);
+    planner.remove_worker(now, worker, cause);
     return;
   }
   const bool is_allowed = may_work_(record->lease, name.pool);
@@ -163,6 +177,9 @@ void Pools::read_worker(Instant now, const keyspace::View& view, ByteView key, c
   if (!is_allowed && view.system_record(keyspace::session_user_key(session_of(record->lease))) != nullptr) {
     decoded.capacity = 0;
   }
+  // The libraries begin the description of a session with the name of its host.
+  const keyspace::Session* const session = view.session(session_of(record->lease));
+  const ByteView description = session == nullptr ? ByteView() : ByteView(session->description);
   planner.set_worker(now, worker,
                      {.lease = record->lease,
                       .record_written_at = record->last_write_index,
@@ -171,7 +188,10 @@ void Pools::read_worker(Instant now, const keyspace::View& view, ByteView key, c
                       .outage_grace = outage_grace_of(view, record->lease),
                       .takes_no_more = !is_allowed,
                       .is_drained = wants_items && (decoded.is_drained || decoded.capacity == 0),
-                      .is_away = is_away(view, record->lease)});
+                      .is_away = is_away(view, record->lease),
+                      .prepares = decoded.prepares,
+                      .host = description.substr(0, description.find(' ')),
+                      .is_loaded_at_rebuild = cause == Planner::Cause::kLoadedAtRebuild});
 }
 
 void Pools::begin_load_phase(LoadPhase phase) {
@@ -202,11 +222,11 @@ void Pools::refresh_settings(Instant now, const keyspace::View& view, const std:
   const auto found = pools_.find(name);
   if (!settings) return forget_pool(name);
   if (found != pools_.end()) {
-    found->second->planner.set_settings(now, settings_of(*settings, balance_of(view, name)));
+    found->second->planner.set_settings(now, planner_settings_of(view, name, *settings));
     pools_to_plan_.insert(name);
     return;
   }
-  auto pool = std::make_unique<Pool>(settings_of(*settings, balance_of(view, name)));
+  auto pool = std::make_unique<Pool>(planner_settings_of(view, name, *settings));
   pool->number = ++last_pool_number_;
   pool->steps_max = kStepsPerCommandMax;
   pools_.emplace(name, std::move(pool));
@@ -250,7 +270,8 @@ void Pools::tell_planner(const keyspace::View& view, const PendingChange& change
     }
   }
   planner.set_item(ownership.at, changed.item, created, owner,
-                   is_known ? ownership.cause : Planner::Cause::kLoadedAtRebuild, ownership.loss, weight);
+                   is_known ? ownership.cause : Planner::Cause::kLoadedAtRebuild, ownership.loss, weight,
+                   offer_of(view, changed.pool, changed.item));
   if (std::optional<std::string> ignored = planner.take_ignored_item()) {
     pending_changes_.push_back({.pool = found->first, .item = std::move(*ignored)});
   }
@@ -353,7 +374,7 @@ void Pools::load_next_batch(Instant now, const keyspace::View& view, size_t keys
                         records.emplace_back(key);
                         return true;
                       });
-    for (const std::string& record : records) refresh_worker(now, view, record);
+    for (const std::string& record : records) refresh_worker(now, view, record, Planner::Cause::kLoadedAtRebuild);
     if (records.size() < keys_max) {
       load_records(now, view, name, pool);
       return begin_load_phase(LoadPhase::kItems);
@@ -454,11 +475,12 @@ std::optional<std::string> Pools::build_next_command(Instant now, const keyspace
   const std::string decided = pool_sequencer_key(name);
   const keyspace::Record* const last = view.system_record(decided);
   command.if_record_written_at(decided, last == nullptr ? LogIndex() : last->last_write_index);
+  // These come first, because a step may make a new offer of the same item.
+  bool has_upkeep = add_erasures_of_offers(view, name, pool.planner.ended_offers(), command);
   add_steps(view, name, pool, steps, command);
-  bool has_upkeep = false;
   if (!pool.planner.settings().is_being_deleted) {
     add_losses(now, name, pool, pool.steps_max - steps.size(), command);
-    has_upkeep = add_failing_records(view, name, pool.planner.failing_workers(), command);
+    has_upkeep |= add_failing_records(view, name, pool.planner.failing_workers(), command);
     has_upkeep |= add_timers_of_absent_drains(view, name, command);
     has_upkeep |= add_erasures_of_weights(view, name, pool.ended_weights, command);
   }
@@ -510,6 +532,10 @@ void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool&
           .put(key, encode_owner(worker.name, {}), worker.lease);
       const std::string timer = loss_timer_key(name, step.item);
       if (view.system_record(timer) != nullptr) command.erase_record(timer);
+      continue;
+    }
+    if (step.kind == Planner::Step::Kind::kOffer) {
+      add_offer(name, step.item, step.token, *step.next, command);
       continue;
     }
     const std::string_view next = step.next == nullptr ? kNoNextOwner : step.next->name;

@@ -32,6 +32,9 @@ class CommandBuilder;
 class StateCheck;
 class Timers;
 
+[[nodiscard]] Planner::Settings planner_settings_of(const keyspace::View& view, ByteView pool,
+                                                    const v1::PoolSettings& settings);
+
 class Pools {
  public:
   Pools(const Timers& timers, WorkerPermissionCheck may_work) : timers_(timers), may_work_(std::move(may_work)) {}
@@ -45,7 +48,7 @@ class Pools {
   [[nodiscard]] bool needs_events() const { return !pools_.empty(); }
   // Queues the item that the event changed. `expired` is true if the event's entry expired sessions.
   void on_event(Instant now, const keyspace::View& view, const keyspace::Version& event, bool expired);
-  void on_record(Instant now, const keyspace::View& view, ByteView key);
+  void on_record(Instant now, const keyspace::View& view, ByteView key, bool expired);
   void on_outage(Instant now);
   [[nodiscard]] bool has_work() const {
     return !owner_changes_.empty() || !pending_changes_.empty() || is_loading() || next_loss_to_reread_ ||
@@ -120,8 +123,9 @@ class Pools {
   void tell_planner(const keyspace::View& view, const PendingChange& changed, const Ownership& ownership);
   void refresh_weight(const PoolItemName& item);
   void refresh_streak(Instant now, const keyspace::View& view, const FailingRecordKey& key);
-  void refresh_worker(Instant now, const keyspace::View& view, ByteView key);
-  void read_worker(Instant now, const keyspace::View& view, ByteView key, const WorkerName& name, Planner& planner);
+  void refresh_worker(Instant now, const keyspace::View& view, ByteView key, Planner::Cause cause);
+  void read_worker(Instant now, const keyspace::View& view, ByteView key, const WorkerName& name, Planner::Cause cause,
+                   Planner& planner);
   [[nodiscard]] std::optional<Planner::Loss> recorded_loss(Instant now, const keyspace::View& view,
                                                            const PendingChange& item) const;
   // Refreshes up to `keys_max` items that have a timer. Returns the key at which to go on.

@@ -169,7 +169,7 @@ std::string encode(const WorkerRecord& record) {
   writer.fixed(kFormatVersion);
   writer.varint(record.capacity);
   writer.varint(record.weight);
-  writer.fixed(static_cast<uint8_t>(record.is_drained ? 1 : 0));
+  writer.fixed(static_cast<uint8_t>((record.is_drained ? 1U : 0U) | (record.prepares ? 2U : 0U)));
   return out;
 }
 
@@ -178,13 +178,34 @@ bool decode(ByteView bytes, WorkerRecord& out) {
   const uint8_t version = reader.fixed<uint8_t>();
   const uint64_t capacity = reader.varint();
   const uint64_t weight = reader.varint();
-  const uint8_t drained = reader.fixed<uint8_t>();
+  const uint8_t flags = reader.fixed<uint8_t>();
   if (!reader.finished() || version != kFormatVersion || capacity > kItemsPerWorkerMax || weight == 0 ||
-      weight > kWeightMax || drained > 1) {
+      weight > kWeightMax || flags > 3) {
     return false;
   }
-  out = {
-      .capacity = static_cast<uint32_t>(capacity), .weight = static_cast<uint32_t>(weight), .is_drained = drained == 1};
+  out = {.capacity = static_cast<uint32_t>(capacity),
+         .weight = static_cast<uint32_t>(weight),
+         .is_drained = (flags & 1U) != 0,
+         .prepares = (flags & 2U) != 0};
+  return true;
+}
+
+std::string encode(const OfferRecord& record) {
+  std::string out;
+  ByteWriter writer(out);
+  writer.fixed(kFormatVersion);
+  writer.varint(static_cast<uint64_t>(record.token.value()));
+  writer.sized(record.worker);
+  return out;
+}
+
+bool decode(ByteView bytes, OfferRecord& out) {
+  ByteReader reader(bytes);
+  const auto version = reader.fixed<uint8_t>();
+  const uint64_t token = reader.varint();
+  const ByteView worker = reader.sized();
+  if (!reader.finished() || version != kFormatVersion || token > INT64_MAX) return false;
+  out = {.token = Revision(static_cast<int64_t>(token)), .worker = std::string(worker)};
   return true;
 }
 

@@ -9,6 +9,7 @@
 //   timer/item/POOL\0ITEM       a timer that says when the item lost its owner, until it gets the next
 //   drain/POOL\0WORKER          marks a worker that an operator has drained; it outlasts the worker's session
 //   timer/drain/POOL\0WORKER    takes the place of that mark while the worker is absent
+//   offer/POOL\0ITEM            asks a worker to prepare the item, on that worker's lease
 //   away/HEX                    marks a worker of pools or queues whose connection has closed, on the session's lease
 #pragma once
 
@@ -35,11 +36,15 @@ inline constexpr uint32_t kItemsPerWorkerMax = 4000;
 inline constexpr uint32_t kWeightMax = 1000;
 inline constexpr uint32_t kPoolDelayMsMax = 60'000;
 inline constexpr uint32_t kPoolRejoinMsMax = 600'000;
+inline constexpr uint32_t kPoolPrepareMsDefault = 30'000;
+inline constexpr uint32_t kPoolPrepareMsMax = 600'000;
+inline constexpr uint32_t kPoolStartWaitMsMax = 60'000;
 
 inline constexpr std::string_view kWorkerRecordPrefix = "worker/";
 inline constexpr std::string_view kPoolSequencerRecordPrefix = "decided/";
 inline constexpr std::string_view kDrainMarkPrefix = "drain/";
 inline constexpr std::string_view kDrainTimerPrefix = "timer/drain/";
+inline constexpr std::string_view kOfferRecordPrefix = "offer/";
 inline constexpr std::string_view kAwayRecordPrefix = "away/";
 // Takes the place of the next owner's name when a recalled item has no next owner.
 inline constexpr std::string_view kNoNextOwner = "-";
@@ -90,6 +95,7 @@ struct WorkerRecord {
   uint32_t capacity = kItemsPerWorkerMax;
   uint32_t weight = 1;
   bool is_drained = false;  // an operator has drained this worker
+  bool prepares = false;    // as in Serve
   friend bool operator==(const WorkerRecord&, const WorkerRecord&) = default;
 };
 [[nodiscard]] std::string worker_record_key(ByteView pool, ByteView worker);
@@ -101,6 +107,18 @@ struct WorkerName {
 [[nodiscard]] std::optional<WorkerName> parse_worker_record_key(ByteView record_key);
 [[nodiscard]] std::string encode(const WorkerRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, WorkerRecord& out);
+
+// The record is never rewritten, so the index of its write is the offer's number.
+struct OfferRecord {
+  Revision token;      // of the owner at that time; the offer says nothing about a later one
+  std::string worker;  // who is to prepare the item
+  friend bool operator==(const OfferRecord&, const OfferRecord&) = default;
+};
+[[nodiscard]] inline std::string offer_record_key(ByteView pool, ByteView item) {
+  return part_record_key(kOfferRecordPrefix, pool, item);
+}
+[[nodiscard]] std::string encode(const OfferRecord& record);
+[[nodiscard]] bool decode(ByteView bytes, OfferRecord& out);
 
 [[nodiscard]] std::string away_record_key(LeaseId lease);
 [[nodiscard]] std::optional<LeaseId> parse_away_record_key(ByteView record_key);

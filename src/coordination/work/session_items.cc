@@ -40,6 +40,10 @@ void set_value(v1::OwnedItem& out, const keyspace::View& view, ByteView pool) {
   }
 }
 
+int64_t number_of(LogIndex offered_at) {
+  return static_cast<int64_t>(offered_at.value());
+}
+
 PoolItemName parse_ownership_key(ByteView owner_key) {
   return parse_item_key(owner_key.substr(kOwnershipKeyPrefix.size())).value_or(PoolItemName());
 }
@@ -69,22 +73,19 @@ class SessionItems::ItemMessages {
  public:
   // Returns the message to append to, and starts a new one if the last is full.
   [[nodiscard]] v1::Items& last() {
-    if (messages_.empty() || messages_.back().yours_size() == kItemsPerMessageMax || bytes_ > kMessageBytesMax) {
+    if (messages_.empty() || messages_.back().yours_size() + messages_.back().offered_size() == kItemsPerMessageMax ||
+        bytes_ > kMessageBytesMax) {
       bytes_ = 0;
       messages_.emplace_back();
     }
     return messages_.back();
   }
-  void add(ByteView name, int64_t token, const keyspace::View& view, ByteView pool) {
-    v1::OwnedItem& item = *last().add_yours();
-    set_item(item, name, token);
-    set_value(item, view, pool);
-    bytes_ += item.ByteSizeLong();
-  }
-  void add_changed(ByteView name, int64_t token, const keyspace::View& view, ByteView pool) {
-    v1::OwnedItem& item = *last().add_changed();
-    set_item(item, name, token);
-    set_value(item, view, pool);
+  // `add_to_list` chooses one of the lists whose items have values.
+  void add(v1::OwnedItem* (v1::Items::*add_to_list)(), const PoolItemName& name, int64_t token,
+           const keyspace::View& view) {
+    v1::OwnedItem& item = *(last().*add_to_list)();
+    set_item(item, name.item, token);
+    set_value(item, view, name.pool);
     bytes_ += item.ByteSizeLong();
   }
   [[nodiscard]] std::vector<v1::Items>& all() { return messages_; }
@@ -127,6 +128,7 @@ void SessionItems::forget(SessionId session, ByteView key) {
 void SessionItems::forget(SessionId session) {
   const auto found = keys_by_session_.find(session);
   if (found == keys_by_session_.end()) return;
+  std::erase_if(offers_, [session](const auto& each) { return each.second.session == session; });
   for (const std::string& key : found->second) {
     // After a very large entry, the item's next owner may have been given its full list first.
     const auto owned = ownerships_.find(key);
@@ -178,7 +180,7 @@ void SessionItems::work() {
       if (!owned || name.item.empty()) continue;
       ItemMessages& messages = pools[std::string(name.pool)];
       const int64_t token = owned->create.value();
-      messages.add(name.item, token, view, name.pool);
+      messages.add(&v1::Items::add_yours, name, token, view);
       const bool is_recalled = !owner_value_of(owned->value).next.empty();
       if (is_recalled) set_item(*messages.all().back().add_wanted(), name.item, token);
       own.insert(key);
@@ -186,6 +188,14 @@ void SessionItems::work() {
     }
     if (more) from = keys.back() + '\0';
   }
+  view.scan_lease_records(
+      lease_of(session), kOfferRecordPrefix, SIZE_MAX, [&](ByteView key, const keyspace::Record& offer) {
+        const std::optional<PoolItemName> name = parse_part_record_key(kOfferRecordPrefix, key);
+        if (!name) return false;
+        pools[std::string(name->pool)].add(&v1::Items::add_offered, *name, number_of(offer.last_write_index), view);
+        offers_[std::string(key)] = {.session = session, .number = offer.last_write_index};
+        return true;
+      });
   for (auto& [pool, messages] : pools) send_items(session, pool, messages, true);
 }
 
@@ -214,11 +224,16 @@ void SessionItems::on_event(const keyspace::Version& event) {
   if (owner_is_attached || ownerships_.contains(key)) changed_keys_.push_back(event.key);
 }
 
+void SessionItems::on_record(ByteView key) {
+  if (has_prefix(key, kOfferRecordPrefix)) changed_offers_.emplace_back(key);
+}
+
 void SessionItems::finish_entry() {
-  if (changed_keys_.empty() && keys_with_new_values_.empty()) return;
+  if (changed_keys_.empty() && keys_with_new_values_.empty() && changed_offers_.empty()) return;
   PendingUpdates updates;
   for (const keyspace::Key* const key : std::exchange(changed_keys_, {})) check_ownership(*key, updates);
   for (const std::string& key : std::exchange(keys_with_new_values_, {})) report_new_value(key, updates);
+  for (const std::string& key : std::exchange(changed_offers_, {})) check_offer(key, updates);
   for (auto& [to, messages] : updates) send_items(to.first, to.second, messages, false);
 }
 
@@ -251,19 +266,36 @@ void SessionItems::check_ownership(const keyspace::Key& changed, PendingUpdates&
   const bool is_recalled = !owner_value_of(now->value).next.empty();
   if (is_new) {
     owner->second.insert(owned->first);
-    updates[{session, pool}].add(name.item, token, view, pool);
+    updates[{session, pool}].add(&v1::Items::add_yours, name, token, view);
   }
   if (is_recalled && !owned->second.is_recalled)
     set_item(*updates[{session, pool}].last().add_wanted(), name.item, token);
   owned->second = {.session = session, .token = token, .is_recalled = is_recalled};
 }
 
+void SessionItems::check_offer(const std::string& key, PendingUpdates& updates) {
+  const keyspace::Record* const record = backend_.view().system_record(key);
+  const PoolItemName name = parse_part_record_key(kOfferRecordPrefix, key).value_or(PoolItemName());
+  const std::string pool(name.pool);
+  if (const auto known = offers_.find(key); known != offers_.end()) {
+    if (record != nullptr && record->last_write_index == known->second.number) return;
+    set_item(*updates[{known->second.session, pool}].last().add_withdrawn(), name.item,
+             number_of(known->second.number));
+    offers_.erase(known);
+  }
+  if (record == nullptr) return;
+  const SessionId session = session_of(record->lease);
+  if (!keys_by_session_.contains(session)) return list(session);
+  offers_[key] = {.session = session, .number = record->last_write_index};
+  updates[{session, pool}].add(&v1::Items::add_offered, name, number_of(record->last_write_index), backend_.view());
+}
+
 void SessionItems::report_new_value(const std::string& key, PendingUpdates& updates) {
   const auto owned = ownerships_.find(key);
   if (owned == ownerships_.end()) return;
   const PoolItemName name = parse_ownership_key(key);
-  updates[{owned->second.session, std::string(name.pool)}].add_changed(name.item, owned->second.token, backend_.view(),
-                                                                       name.pool);
+  updates[{owned->second.session, std::string(name.pool)}].add(&v1::Items::add_changed, name, owned->second.token,
+                                                               backend_.view());
 }
 
 void SessionItems::on_too_many_events() {

@@ -35,10 +35,11 @@ class SessionItems {
   void forget(SessionId session, ByteView key);
   void forget(SessionId session);
 
-  // Call on_event() for each event of an entry and then finish_entry(). For a very large entry, call
+  // Call on_event() and on_record() for each change of an entry, and then finish_entry(). For a very large entry, call
   // on_too_many_events() instead, which resends all lists.
   [[nodiscard]] bool needs_events() const { return !ownerships_.empty(); }
   void on_event(const keyspace::Version& event);
+  void on_record(ByteView key);
   void finish_entry();
   void on_too_many_events();
   [[nodiscard]] bool has_work() const { return !pending_full_lists_.empty() || !sessions_to_check_.empty(); }
@@ -52,10 +53,15 @@ class SessionItems {
     int64_t token = 0;
     bool is_recalled = false;
   };
+  struct Offer {
+    SessionId session;
+    LogIndex number;
+  };
   class ItemMessages;
   using PendingUpdates =
       std::map<std::pair<SessionId, std::string>, ItemMessages>;  // by session and the name of the pool or queue
   void check_ownership(const keyspace::Key& changed, PendingUpdates& updates);
+  void check_offer(const std::string& key, PendingUpdates& updates);
   void report_new_value(const std::string& key, PendingUpdates& updates);
   void send_items(SessionId session, const std::string& name, ItemMessages& messages, bool whole);
 
@@ -65,6 +71,8 @@ class SessionItems {
   std::unordered_map<std::string, Ownership, keyspace::KeyHash, std::equal_to<>> ownerships_;  // by ownership key
   std::vector<const keyspace::Key*> changed_keys_;                                             // by the current entry
   std::vector<std::string> keys_with_new_values_;  // the ownership keys of items that were written again
+  std::map<std::string, Offer, KeyLess> offers_;   // by the keys of their records
+  std::vector<std::string> changed_offers_;
   std::vector<SessionId> sessions_to_check_;
   // sessions that await a full list, with the pools they just joined
   std::map<SessionId, std::set<std::string>> pending_full_lists_;

@@ -64,6 +64,7 @@ inline constexpr auto kOwnedRecordKinds =
                               {.start = "headers/"},
                               {.start = "later/"},
                               {.start = "moved-claim/", .is_followed_by_key = true},
+                              {.start = "offer/"},
                               {.start = "request/", .is_followed_by_key = true},
                               {.start = kScheduleProgressKind},
                               {.start = "task/"},

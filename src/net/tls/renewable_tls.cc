@@ -12,7 +12,7 @@ namespace conclave::net {
 
 Result<std::string> version_of_files(const TlsFiles& files) {
   std::string version;
-  for (const std::string* path : {&files.certificate, &files.key, &files.ca}) {
+  for (const std::string* path : {&files.certificate, &files.key, &files.ca, &files.workload_ca}) {
     if (path->empty()) continue;
     struct stat found{};
     if (::stat(path->c_str(), &found) != 0) {

@@ -20,6 +20,7 @@
 
 #include "base/assert.h"
 #include "base/reasons.h"
+#include "net/tls/workload_identity.h"
 
 namespace conclave::net {
 namespace {
@@ -85,7 +86,7 @@ Status use_certificate(ssl_ctx_st* native, const TlsFiles& files) {
   return {};
 }
 
-Status use_ca(ssl_ctx_st* native, const std::string& path, bool names_to_clients) {
+Status use_ca(ssl_ctx_st* native, const std::string& path) {
   RETURN_IF_ERROR(check_file("CA", path, "conclave cert init"));
   ERR_clear_error();
   if (SSL_CTX_load_verify_file(native, path.c_str()) != 1) {
@@ -94,7 +95,6 @@ Status use_ca(ssl_ctx_st* native, const std::string& path, bool names_to_clients
   // As in etcd, every certificate in the file is a trust anchor. An intermediate CA would otherwise need its root,
   // which would admit everything else that the root has signed.
   X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(native), X509_V_FLAG_PARTIAL_CHAIN);
-  if (names_to_clients) SSL_CTX_set_client_CA_list(native, SSL_load_client_CA_file(path.c_str()));
   return {};
 }
 
@@ -224,18 +224,27 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::load(TlsRole role, const T
     return fail(ErrorCode::kInvalidArgument, "this OpenSSL has none of our ciphers");
   }
   if (!files.certificate.empty()) RETURN_IF_ERROR(use_certificate(native, files));
-  if (!files.ca.empty()) {
-    RETURN_IF_ERROR(use_ca(native, files.ca, role != TlsRole::kClient));
-  } else if (role == TlsRole::kClient) {
-    SSL_CTX_set_default_verify_paths(native);
+  for (const std::string* file : {&files.ca, &files.workload_ca}) {
+    if (!file->empty()) RETURN_IF_ERROR(use_ca(native, *file));
   }
+  if (files.ca.empty() && role == TlsRole::kClient) SSL_CTX_set_default_verify_paths(native);
+  if (!files.workload_ca.empty()) {
+    context->client_cas_ = load_trust_anchors(files.ca);
+    context->workload_cas_ = load_trust_anchors(files.workload_ca);
+  } else if (!files.ca.empty() && role != TlsRole::kClient) {
+    // A client may withhold a certificate whose issuer is not listed, and SPIRE's issuers are intermediates of a day.
+    SSL_CTX_set_client_CA_list(native, SSL_load_client_CA_file(files.ca.c_str()));
+  }
+  // The bundle of a workload CA is renewed all the time, and keeps certificates that are about to expire.
   for (const std::string* file : {&files.certificate, &files.ca}) {
     if (file->empty()) continue;
     const CertificateExpiry end = earliest_expiry_in(*file);
     if (end.ends != std::numeric_limits<int64_t>::max()) context->expiries_.push_back(end);
   }
   const bool verifies = role != TlsRole::kServer || !files.ca.empty();
-  SSL_CTX_set_verify(native, verifies ? SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT : SSL_VERIFY_NONE, nullptr);
+  // A workload CA alone must not lock out those who have a password.
+  const int otherwise = files.workload_ca.empty() ? SSL_VERIFY_NONE : SSL_VERIFY_PEER;
+  SSL_CTX_set_verify(native, verifies ? SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT : otherwise, nullptr);
   if (!context->protocols_.empty()) {
     SSL_CTX_set_alpn_protos(native, bytes_of(context->protocols_), static_cast<unsigned>(context->protocols_.size()));
     SSL_CTX_set_alpn_select_cb(native, choose_protocol, &context->protocols_);
@@ -468,10 +477,11 @@ bool TlsSession::identifies_member(std::string_view name) const {
 CertificateNames TlsSession::remote_names() const {
   const X509* const certificate = SSL_get0_peer_certificate(native_);
   if (certificate == nullptr || SSL_get_verify_result(native_) != X509_V_OK) return {};
+  if (context_->workload_cas_ && is_workload(*native_, *context_->client_cas_, *context_->workload_cas_))
+    return {.user = spiffe_id_of(*native_), .is_workload = true};
   AlternativeNames names = alternative_names_of(certificate);
-  return {.common_name = common_name_of(certificate),
-          .dns_names = std::move(names.dns),
-          .has_member_uri = !names.members.empty()};
+  return {
+      .user = common_name_of(certificate), .dns_names = std::move(names.dns), .has_member_uri = !names.members.empty()};
 }
 
 }  // namespace conclave::net

@@ -19,6 +19,7 @@
 struct ssl_ctx_st;
 struct ssl_st;
 struct x509_store_ctx_st;
+struct x509_store_st;
 
 namespace conclave::net {
 
@@ -30,6 +31,7 @@ struct TlsFiles {
   std::string certificate;  // includes the intermediate certificates, but not the CA
   std::string key;          // must not be world-readable
   std::string ca;           // the trusted CAs
+  std::string workload_ca{};  // for a server: further CAs, whose certificates name their user by a SPIFFE ID
   friend bool operator==(const TlsFiles&, const TlsFiles&) = default;
 };
 
@@ -77,13 +79,18 @@ class TlsContext {
   TlsContext() = default;
 
   ssl_ctx_st* native_ = nullptr;
+  // With a workload CA, these tell which of the two has issued a certificate.
+  std::shared_ptr<x509_store_st> client_cas_;
+  std::shared_ptr<x509_store_st> workload_cas_;
   std::string protocols_;  // in ALPN wire format, each name prefixed by its length
   std::vector<CertificateExpiry> expiries_;
 };
 
 // The names in the peer's verified certificate. All are empty if it presented none.
 struct CertificateNames {
-  std::string common_name;  // UTF-8; the last one if there are several, as etcd takes it
+  // The common name in UTF-8, and the last one if there are several, as etcd takes it. For a workload, its SPIFFE ID.
+  std::string user;
+  bool is_workload = false;  // it then has no other names
   std::vector<std::string> dns_names;
   bool has_member_uri = false;
 };

@@ -82,6 +82,20 @@ TEST(Pools, WeightsAndStreaksThatWereWrittenAreRead) {
   expect_read("failing", kStreak);
 }
 
+TEST(Pools, AnOfferAndAWorkerThatPreparesAreWrittenAndReadAsTheyWere) {
+  const std::string file = "13/pools.txt";
+  const coordination::OfferRecord offer{.token = Revision(300), .worker = "w2"};
+  const coordination::WorkerRecord worker{.capacity = 100, .weight = 2, .prepares = true};
+  expect_golden_text(file, "The records of an offer and of a worker that prepares: docs/internals/coordination.md",
+                     {{"offer-key", coordination::offer_record_key("orders", "17")},
+                      {"offer", encode(offer)},
+                      {"worker", encode(worker)}});
+  coordination::OfferRecord read_offer;
+  EXPECT_TRUE(decode(read_golden_text(file).at("offer"), read_offer) && read_offer == offer);
+  coordination::WorkerRecord read_worker;
+  EXPECT_TRUE(decode(read_golden_text(file).at("worker"), read_worker) && read_worker == worker);
+}
+
 TEST(Pools, ADeclarationIsWrittenAndReadAsItWas) {
   v1::UpdatePool settings;
   settings.set_rejoin_ms(30'000);

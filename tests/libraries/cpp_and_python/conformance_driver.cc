@@ -187,7 +187,8 @@ class Driver {
       done =
           transform(client_.kv().erase_prefix(name), [&](int64_t count) { tell("deleted", name, {{"count", count}}); });
     }
-    if (what == "serve") done = serve(name, command);
+    if (what == "serve" || what == "serve_prepared") done = serve(name, command);
+    if (what == "route") route(name, command);
     if (what == "work") done = work(name, command);
     if (what == "leader") {
       done = transform(client_.leader(name), [&](const Leader& leader) {
@@ -456,6 +457,8 @@ class Driver {
     std::mutex mutex;
     std::vector<WorkItem> assigned;
     std::map<std::pair<std::string, int64_t>, std::string> reasons;
+    std::map<std::string, Offer> preparing;
+    std::set<std::string> prepared;
 
     void stop(const WorkItem& item, const char* reason) {
       const std::scoped_lock guard(mutex);
@@ -463,7 +466,8 @@ class Driver {
     }
   };
 
-  void keep(const std::string& pool, const WorkItem& item, Worker& worker, Items& items) {
+  void keep(const std::string& pool, const WorkItem& item, Worker& worker, Items& items, const json& grant,
+            const std::string& stop_gate) {
     const Check check = [&]() -> std::string {
       if (closing_.stop_requested()) return "CLIENT_CLOSED";
       const bool is_safe = worker.token_of(item.name) == item.token && !is_in_jeopardy(worker.deadline());
@@ -472,33 +476,89 @@ class Driver {
       if (found != items.reasons.end()) return found->second;
       return is_safe ? "" : "IN_JEOPARDY";
     };
-    hold(pool + "/" + item.name, {{"token", item.token}}, check, [] { return false; });
+    hold(pool + "/" + item.name, grant, check, [] { return false; });
+    while (!is_open(stop_gate) && !closing_.stop_requested()) std::this_thread::sleep_for(kStep);
     worker.give_back(item.name, item.token);
+  }
+
+  bool is_open(const std::string& gate) {
+    if (gate.empty()) return true;
+    const auto found = client_.kv().get(gate);
+    return found && found->has_value();
+  }
+
+  static void prepare_with(WorkerOptions& options, const std::string& pool, Items& items) {
+    options.offered = [&](const Offer& offer) {
+      const std::scoped_lock guard(items.mutex);
+      tell("preparing", pool + "/" + offer.name);
+      items.preparing[offer.name] = offer;
+      return false;
+    };
+    options.withdrawn = [&](const Offer& offer) {
+      const std::scoped_lock guard(items.mutex);
+      if (items.preparing.erase(offer.name) > 0) tell("cancelled", pool + "/" + offer.name);
+      if (items.prepared.erase(offer.name) > 0) tell("freed", pool + "/" + offer.name);
+    };
+  }
+
+  // The caller holds the mutex.
+  void answer_offers(const std::string& pool, const json& command, Worker& worker, Items& items) {
+    if (items.preparing.empty() || !is_open(command.value("gate", ""))) return;
+    const bool fails = command.value("fails", false);
+    for (const auto& [name, offer] : std::exchange(items.preparing, {})) {
+      if (!fails) {
+        items.prepared.insert(name);
+        tell("prepared", pool + "/" + name);
+      }
+      worker.prepared(offer, fails ? "as told" : "");
+    }
+  }
+
+  void route(const std::string& pool, const json& command) {
+    std::unique_lock lock(routers_mutex_);
+    if (!routers_.contains(pool)) routers_.emplace(pool, client_.route(pool));
+    const Router& router = routers_.at(pool);
+    lock.unlock();
+    const milliseconds wait(command.value("wait_ms", 0));
+    const int64_t after = command.value("after", int64_t{0});
+    const Router::Owner owner =
+        (command.contains("shard") ? router.wait_owner_of_shard(command.at("shard"), wait, after)
+                                   : router.wait_owner(command.at("item"), wait, after))
+            .value_or(Router::Owner());
+    tell("owner", pool, {{"worker", owner.worker}, {"address", owner.address}, {"token", owner.token}});
   }
 
   std::expected<void, Error> serve(const std::string& pool, const json& command) {
     Items items;
-    auto worker = client_.serve(pool, {.name = command.value("worker", ""),
-                                       .ttl = ttl_,
-                                       .assigned =
-                                           [&](const WorkItem& item) {
-                                             const std::scoped_lock guard(items.mutex);
-                                             items.assigned.push_back(item);
-                                           },
-                                       .wanted =
-                                           [&](const WorkItem& item) {
-                                             items.stop(item, "WANTED");
-                                             return false;
-                                           },
-                                       .lost = [&](const WorkItem& item) { items.stop(item, "SESSION_EXPIRED"); },
-                                       .stop_in_jeopardy = false});  // keep() stops sooner, and gives the item back.
+    WorkerOptions options{.name = command.value("worker", ""),
+                          .address = command.value("address", ""),
+                          .ttl = ttl_,
+                          .assigned =
+                              [&](const WorkItem& item) {
+                                const std::scoped_lock guard(items.mutex);
+                                items.assigned.push_back(item);
+                              },
+                          .wanted =
+                              [&](const WorkItem& item) {
+                                items.stop(item, "WANTED");
+                                return false;
+                              },
+                          .lost = [&](const WorkItem& item) { items.stop(item, "SESSION_EXPIRED"); },
+                          .stop_in_jeopardy = false};  // keep() stops sooner, and gives the item back.
+    if (command.at("do") == "serve_prepared") prepare_with(options, pool, items);
+    auto worker = client_.serve(pool, std::move(options));
     if (!worker) return std::unexpected(worker.error());
     std::list<std::jthread> keepers;
     for (; !closing_.stop_requested() && !(is_draining_ && worker->drain(milliseconds(100)));
          std::this_thread::sleep_for(kStep)) {
       const std::scoped_lock guard(items.mutex);
-      for (const WorkItem& item : std::exchange(items.assigned, {}))
-        keepers.emplace_back([&, item] { keep(pool, item, *worker, items); });
+      for (const WorkItem& item : std::exchange(items.assigned, {})) {
+        json grant = {{"token", item.token}};
+        if (items.prepared.erase(item.name) > 0) grant["prepared"] = item.name;
+        keepers.emplace_back(
+            [&, item, grant] { keep(pool, item, *worker, items, grant, command.value("stop_gate", "")); });
+      }
+      answer_offers(pool, command, *worker, items);
     }
     keepers.clear();
     tell("returned", pool);
@@ -631,6 +691,8 @@ class Driver {
   std::set<int64_t> wanted_;  // tokens
   std::mutex session_mutex_;
   SharedSession session_;
+  std::mutex routers_mutex_;
+  std::map<std::string, Router> routers_;
 };
 
 int drive(const std::vector<std::string>& arguments) {

@@ -376,16 +376,17 @@ tests:
   - name: All servers report the same waiter, which raises one alert
     interval: 1m
     input_series:
-      - {series: 'conclave_lock_longest_wait_seconds{job="conclave", instance="n1"}', values: 0+60x20}
-      - {series: 'conclave_lock_longest_wait_seconds{job="conclave", instance="n2"}', values: 0+60x20}
+      - {series: 'conclave_lock_longest_wait_seconds{job="conclave", instance="n1", name="payments"}', values: 0+60x20}
+      - {series: 'conclave_lock_longest_wait_seconds{job="conclave", instance="n2", name="payments"}', values: 0+60x20}
+      - {series: 'conclave_lock_longest_wait_seconds{job="conclave", instance="n2", name="search"}', values: 0x20}
     alert_rule_test:
       - {alertname: ConclaveLockWaitedForLong, eval_time: 15m, exp_alerts: []}
       - alertname: ConclaveLockWaitedForLong
         eval_time: 16m
         exp_alerts:
-          - exp_labels: {severity: warning, job: conclave}
+          - exp_labels: {severity: warning, job: conclave, name: payments}
             exp_annotations:
-              summary: "A client of conclave has waited 16m 0s for a lock."
+              summary: "A client of conclave has waited 16m 0s for a lock of the namespace payments."
               runbook_url: docs/operate/monitoring.md#conclavelockwaitedforlong
 
   - name: Only replicas have an alert for their lag

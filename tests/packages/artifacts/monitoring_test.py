@@ -30,7 +30,8 @@ class Rules(packaged.Case):
         self.assertIn(f"{len(RULES)} rules found", run(tool("promtool", "prometheus/usr/bin"), "check", "rules", RULES_FILE))
 
     def test_promtool_tests_them(self):
-        run(tool("promtool", "prometheus/usr/bin"), "test", "rules", RULE_TESTS_FILE)
+        run(tool("promtool", "prometheus/usr/bin"), "test", "rules",
+            RULE_TESTS_FILE, RULE_TESTS_FILE.with_name("team_alerts_test.yml"))
 
     def test_no_rule_mixes_two_clusters(self) -> None:
         for rule in RULES:

@@ -290,6 +290,7 @@ ROWS = [
     row(SEE, "v1.Pools/Items", lambda c: {"pool": pool(c)}),
     row(WRITE, "v1.Pools/Tune", lambda c: {"pool": pool(c), "moves_per_minute": 5}),
     row(WRITE, "v1.Pools/Move", lambda c: {"pool": pool(c), "item": "i", "to": "w"}),
+    row(WRITE, "v1.Pools/Prepared", lambda c: {"pool": pool(c), "item": "i", "offer": 1}),
     row(WRITE, "v1.Pools/Drain", lambda c: {"pool": pool(c), "worker": "w"}),
 
     *operation(BOTH, "v1.Queues/Consume", "consume",

@@ -78,17 +78,18 @@ interface Group extends Named { members?: string }
 
 interface PoolWorker extends Named {
   session: string; items?: string; asked_back?: string; capacity?: number; weight?: number; is_drained?: boolean;
-  has_left?: boolean; lacks_permission?: boolean; load?: string;
+  has_left?: boolean; lacks_permission?: boolean; load?: string; is_away?: boolean; probation_ms?: string;
 }
 interface WorkerTrouble { worker?: string; session: string; count: string; last: string }
 interface Pool extends Named {
   settings?: { ends?: boolean }; items?: string; asked_back?: string; unserved?: { why: string; items: string }[];
   workers?: PoolWorker[]; set_aside?: WorkerTrouble[]; late?: WorkerTrouble[]; moves_per_minute?: number; weighted_items?: string;
+  offered?: string;
 }
 interface PoolList extends Paged { pools?: Pool[] }
 interface Item extends Aged {
   item: string; worker?: string; token?: string; next?: string; why?: string; for_ms?: string; late?: boolean; weight?: number;
-  error?: string; error_age_ms?: string;
+  error?: string; error_age_ms?: string; offered_to?: string;
 }
 
 interface Task {

@@ -48,7 +48,7 @@ pageTest('the overview shows the findings, the servers and what is waiting', asy
   });
   assert.deepEqual((await rowsOf(panel(page, 'Locks with waiters'), 'Name', 'Waiters')).sort(), [['deploy', '1'], ['orders/42', '2']]);
   await expectRows(panel(page, 'Pools'), ['Name', 'State', 'Items'],
-    [['shards', '2 unassigned, 1 moving', '256'], ['tenants', 'all assigned', '3']]);
+    [['shards', '2 unserved, 1 moving', '256'], ['tenants', 'all served', '3']]);
   await expectRows(panel(page, 'Queues'), ['Name', 'Waiting', 'Dead'], [['emails', '12', '2'], ['thumbnails', '0', '0']]);
   await expectText(panel(page, 'Recent events'), /name=migrate reason=hangs/);
 });
@@ -56,13 +56,13 @@ pageTest('the overview shows the findings, the servers and what is waiting', asy
 // This comes early, because the scene's move is called off after a minute.
 pageTest('a pool has a cell for each item, and says why an item has no owner', async (page) => {
   await open(page, '#/pools?name=shards');
-  await expectFacts(page, { Items: '256', Workers: '4', Moving: '1', Unassigned: '2' });
+  await expectFacts(page, { Items: '256', Workers: '4', Moving: '1', Unserved: '2' });
   await expectRows(page.locator('.map'), ['Worker', 'Owns'],
     [['w1', '64 of 64'], ['w2', '64 of 64'], ['w3', '63 of 63'], ['w4', '63 of 63'], ['unassigned', '2']]);
   const cells = ['owned', 'moving', 'unowned'].map((state) => page.locator(`.cells .${state}`).count());
   assert.deepEqual(await Promise.all(cells), [253, 1, 2]);
   await eventually(async () => {
-    const states = await rowsOf(tableAfter(page, 'Moving or unassigned'), 'State');
+    const states = await rowsOf(tableAfter(page, 'Moving or unserved'), 'State');
     assert.deepEqual(states.map(([text]) => text.split(',')[0]).sort(),
       [...Array(2).fill('all workers are full'), 'moving to w3']);
   });

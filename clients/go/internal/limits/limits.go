@@ -53,6 +53,12 @@ const PoolDelayMax = 60000 * time.Millisecond
 // PoolRejoinMax limits the time for which items are kept for a worker.
 const PoolRejoinMax = 600000 * time.Millisecond
 
+// PoolPrepareMax limits the time for which a worker may prepare an item.
+const PoolPrepareMax = 600000 * time.Millisecond
+
+// PoolStartWaitMax limits a pool's wait for more workers at a start.
+const PoolStartWaitMax = 60000 * time.Millisecond
+
 // TasksPerEnqueueMax limits the tasks of one enqueue.
 const TasksPerEnqueueMax = 128
 

@@ -190,6 +190,7 @@ type Serve struct {
 	Weight   uint32  `json:"weight,omitempty"`
 	IfFree   bool    `json:"if_free,omitempty"`
 	Update   bool    `json:"update,omitempty"`
+	Prepares bool    `json:"prepares,omitempty"`
 }
 
 func (m *Serve) Append(b []byte) []byte {
@@ -200,6 +201,7 @@ func (m *Serve) Append(b []byte) []byte {
 	b = appendNumber(b, 5, m.Weight)
 	b = appendBool(b, 6, m.IfFree)
 	b = appendBool(b, 7, m.Update)
+	b = appendBool(b, 8, m.Prepares)
 	return b
 }
 
@@ -858,13 +860,15 @@ func (m *OwnedItem) read(r reader) {
 }
 
 type Items struct {
-	Pool    string      `json:"pool,omitempty"`
-	Whole   bool        `json:"whole,omitempty"`
-	More    bool        `json:"more,omitempty"`
-	Yours   []OwnedItem `json:"yours,omitempty"`
-	Wanted  []OwnedItem `json:"wanted,omitempty"`
-	Lost    []OwnedItem `json:"lost,omitempty"`
-	Changed []OwnedItem `json:"changed,omitempty"`
+	Pool      string      `json:"pool,omitempty"`
+	Whole     bool        `json:"whole,omitempty"`
+	More      bool        `json:"more,omitempty"`
+	Yours     []OwnedItem `json:"yours,omitempty"`
+	Wanted    []OwnedItem `json:"wanted,omitempty"`
+	Lost      []OwnedItem `json:"lost,omitempty"`
+	Changed   []OwnedItem `json:"changed,omitempty"`
+	Offered   []OwnedItem `json:"offered,omitempty"`
+	Withdrawn []OwnedItem `json:"withdrawn,omitempty"`
 }
 
 func (m *Items) read(r reader) {
@@ -884,6 +888,10 @@ func (m *Items) read(r reader) {
 			added(&m.Lost).read(r.message())
 		case 7:
 			added(&m.Changed).read(r.message())
+		case 8:
+			added(&m.Offered).read(r.message())
+		case 9:
+			added(&m.Withdrawn).read(r.message())
 		}
 	}
 }

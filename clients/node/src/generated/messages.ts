@@ -143,6 +143,7 @@ export interface Serve {
   weight?: number;
   if_free?: boolean;
   update?: boolean;
+  prepares?: boolean;
 }
 export const ServeTable = table<Serve>([
   { number: 1, name: "pool", type: "string", isList: false },
@@ -152,6 +153,7 @@ export const ServeTable = table<Serve>([
   { number: 5, name: "weight", type: "uint32", isList: false },
   { number: 6, name: "if_free", type: "bool", isList: false },
   { number: 7, name: "update", type: "bool", isList: false },
+  { number: 8, name: "prepares", type: "bool", isList: false },
 ]);
 
 export interface StopServing {
@@ -586,6 +588,8 @@ export interface Items {
   wanted?: OwnedItem[];
   lost?: OwnedItem[];
   changed?: OwnedItem[];
+  offered?: OwnedItem[];
+  withdrawn?: OwnedItem[];
 }
 export const ItemsTable = table<Items>([
   { number: 1, name: "pool", type: "string", isList: false },
@@ -595,6 +599,8 @@ export const ItemsTable = table<Items>([
   { number: 5, name: "wanted", type: OwnedItemTable, isList: true },
   { number: 6, name: "lost", type: OwnedItemTable, isList: true },
   { number: 7, name: "changed", type: OwnedItemTable, isList: true },
+  { number: 8, name: "offered", type: OwnedItemTable, isList: true },
+  { number: 9, name: "withdrawn", type: OwnedItemTable, isList: true },
 ]);
 
 export interface GivenBack {

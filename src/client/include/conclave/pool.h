@@ -30,6 +30,14 @@ struct WorkItem {
   int64_t revision = 0;   // the mod revision of the value
 };
 
+// An item that is about to move to this worker. Its old owner still serves it, so there is no token yet.
+struct Offer {
+  std::string name{};
+  int64_t number = 0;  // tells two offers of an item apart
+  std::string value{};
+  bool is_large = false;  // The value exceeds 4 KiB and must be read separately.
+};
+
 // Returns the key that exists while the item has an owner. Its create revision is the token, so a transaction can use
 // the guard {.key = owner_key(pool, item), .create_revision = token}.
 [[nodiscard]] std::string owner_key(const std::string& pool, const std::string& item);
@@ -61,6 +69,13 @@ struct WorkerOptions {
   // Calls `lost` as soon as jeopardy begins. Turn this off only for work that pauses in an outage, by calling
   // token_of() before each step: `lost` may then come long after another worker has got the item.
   bool stop_in_jeopardy = true;
+
+  // Loads an item before its old owner is asked to stop. Return true if that is done, or return false and call
+  // prepared() later, which keeps a slow load from delaying the other callbacks. An item without an owner is assigned
+  // without an offer. With this callback, drain() also lets the next owners prepare before it recalls an item.
+  std::function<bool(const Offer& offer)> offered{};
+  // Free what `offered` has loaded. Each offer is followed by either this or `assigned`, until the worker is destroyed.
+  std::function<void(const Offer& offer)> withdrawn{};
 };
 
 // Serves a pool until it is destroyed, opening a new session whenever one is lost. Destroying it frees all items at
@@ -91,6 +106,8 @@ class [[nodiscard]] Worker {
   void give_back(const std::string& item, int64_t token);
   // Also tells operators why the work has failed. The first 256 bytes are kept.
   void give_back(const std::string& item, int64_t token, const std::string& error);
+  // Answers an offer. With an error, the item stays with its owner. Does nothing if the offer has ended.
+  void prepared(const Offer& offer, const std::string& error = {});
   void set_capacity(uint32_t capacity);
   // Stops accepting items and has all current ones recalled. Returns false if some remain after `timeout`.
   [[nodiscard]] bool drain(std::chrono::milliseconds timeout);
@@ -119,6 +136,10 @@ class [[nodiscard]] Router {
   // Waits for an owner whose token is greater than `after`. Returns nullopt on a timeout.
   [[nodiscard]] std::optional<Owner> wait_owner(const std::string& item, std::chrono::milliseconds timeout,
                                                 int64_t after = 0) const;
+  // The same for a shard's number, however many leading zeros its name has.
+  [[nodiscard]] std::optional<Owner> owner_of_shard(uint32_t shard) const;
+  [[nodiscard]] std::optional<Owner> wait_owner_of_shard(uint32_t shard, std::chrono::milliseconds timeout,
+                                                         int64_t after = 0) const;
   // Returns the error if the cluster refused to let this router watch the pool. The router then knows no owners, and
   // wait_owner() returns at once. Call Client::route() again after fixing the cause.
   [[nodiscard]] std::optional<Error> error() const;
@@ -139,12 +160,16 @@ struct PoolOptions {
   uint32_t shards = 0;
   std::chrono::milliseconds delay{0};   // how long items stay unassigned after their worker's session expires
   std::chrono::milliseconds rejoin{0};  // how long a lost worker's items are reserved for one of the same name
+  std::chrono::milliseconds prepare_timeout{0};  // how long a worker may prepare an item; zero stands for 30 seconds
+  std::chrono::milliseconds start_wait{0};  // how long a pool without workers waits for more after the first has come
 };
 
 // Settings that are left empty stay as they are.
 struct PoolChanges {
   std::optional<std::chrono::milliseconds> delay{};
   std::optional<std::chrono::milliseconds> rejoin{};
+  std::optional<std::chrono::milliseconds> prepare_timeout{};
+  std::optional<std::chrono::milliseconds> start_wait{};
 };
 
 struct PoolWorker {
@@ -158,6 +183,9 @@ struct PoolWorker {
   bool has_left = false;          // The worker has stopped serving but still owns items.
   bool lacks_permission = false;  // Its user may not serve the pool, so it gets nothing new.
   int64_t load = 0;               // the sum of the weights of its items
+  bool is_away = false;           // Its connection has closed. It keeps its items until its session expires.
+  std::chrono::milliseconds probation{
+      0};  // It has come soon after crashes, and is the last choice for this much longer.
 };
 // A worker that fails its items or tasks, or does not give items back.
 struct WorkerTrouble {
@@ -173,24 +201,28 @@ struct PoolDescription {
   std::chrono::milliseconds rejoin{0};
   int64_t items = 0;
   int64_t asked_back = 0;
-  // Counts of unassigned items by reason, such as NO_WORKERS or NO_ROOM (pool.proto).
+  // Counts of unserved items by reason, such as NO_WORKERS or NO_ROOM (pool.proto).
   std::vector<std::pair<std::string, int64_t>> unserved{};
   std::vector<PoolWorker> workers{};
   std::vector<WorkerTrouble> set_aside{};  // They have failed three items in a row, and get only probes.
   std::vector<WorkerTrouble> late{};       // They were asked for items over a minute ago.
   uint32_t moves_per_minute = 0;           // zero if rebalancing is not paced
   int64_t weighted_items = 0;              // the number of items whose weight is not 1
+  std::chrono::milliseconds prepare_timeout{0};  // zero stands for 30 seconds
+  std::chrono::milliseconds start_wait{0};
+  int64_t offered = 0;  // the number of items that their next owners are preparing
 };
 struct PoolItemStanding {
   std::string name{};
   std::string worker{};  // empty if the item is unassigned
-  std::string reason{};  // why the item is unassigned
+  std::string reason{};  // why nobody serves the item; empty if somebody does
   std::string next{};    // the worker that will get the item next
   int64_t token = 0;
   std::chrono::milliseconds left{0};  // how much longer the item is kept unassigned
   bool is_late = false;               // The item was recalled over a minute ago and not given back.
   uint32_t weight = 1;
   std::string error{};  // with which a worker last gave it back, within an hour
+  std::string offered_to{};  // the worker that is preparing it
 };
 
 }  // namespace conclave::client

@@ -64,7 +64,8 @@ public final class Codecs {
       new Field(4, "capacity", Label.OPTIONAL, FieldType.UINT32),
       new Field(5, "weight", Label.PLAIN, FieldType.UINT32),
       new Field(6, "if_free", Label.PLAIN, FieldType.BOOL),
-      new Field(7, "update", Label.PLAIN, FieldType.BOOL));
+      new Field(7, "update", Label.PLAIN, FieldType.BOOL),
+      new Field(8, "prepares", Label.PLAIN, FieldType.BOOL));
   private static final Codec STOP_SERVING = new Codec(
       new Field(1, "pool", Label.PLAIN, FieldType.STRING),
       new Field(2, "worker", Label.PLAIN, FieldType.STRING));
@@ -249,7 +250,9 @@ public final class Codecs {
       new Field(4, "yours", Label.REPEATED, OWNED_ITEM),
       new Field(5, "wanted", Label.REPEATED, OWNED_ITEM),
       new Field(6, "lost", Label.REPEATED, OWNED_ITEM),
-      new Field(7, "changed", Label.REPEATED, OWNED_ITEM));
+      new Field(7, "changed", Label.REPEATED, OWNED_ITEM),
+      new Field(8, "offered", Label.REPEATED, OWNED_ITEM),
+      new Field(9, "withdrawn", Label.REPEATED, OWNED_ITEM));
   private static final Codec GIVEN_BACK = new Codec(
       new Field(1, "revision", Label.PLAIN, FieldType.INT64));
   private static final Codec CONSUMING = new Codec(

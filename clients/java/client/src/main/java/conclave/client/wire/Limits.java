@@ -21,6 +21,8 @@ public final class Limits {
   public static final int MOVES_PER_MINUTE_MAX = 100000; // a pool's moves per minute
   public static final Duration POOL_DELAY_MAX = Duration.ofMinutes(1); // a pool's delay
   public static final Duration POOL_REJOIN_MAX = Duration.ofMinutes(10); // the time for which items are kept for a worker
+  public static final Duration POOL_PREPARE_MAX = Duration.ofMinutes(10); // the time for which a worker may prepare an item
+  public static final Duration POOL_START_WAIT_MAX = Duration.ofMinutes(1); // a pool's wait for more workers at a start
   public static final int TASKS_PER_ENQUEUE_MAX = 128; // the tasks of one enqueue
   public static final int ENQUEUE_BYTES_MAX = 1048576; // the bytes of the values of one enqueue
   public static final int TASKS_PER_WORKER_MAX = 1000; // the tasks of a worker at a time
