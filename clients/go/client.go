@@ -126,6 +126,8 @@ func (c *Client) shutDown() {
 
 // Drain makes [Client.Serve] hand over its items, [Client.Work] finish its tasks and [Client.Every] stop, now and for
 // good. It does not wait: those calls return when they are done. [Client.Elect] goes on until its context ends.
+//
+// A worker with [ServeOptions.Prepare] serves each item until the next owner has prepared it, or its own context ends.
 func (c *Client) Drain() { c.startDraining() }
 
 // DrainForRestart is like [Client.Drain], but has the items reserved for the next worker of the same name, for up to

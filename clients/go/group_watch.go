@@ -34,11 +34,11 @@ func (c *Client) WatchGroup(ctx context.Context, group string) iter.Seq2[View, e
 		}
 		following, cancel := c.untilClosed(ctx)
 		defer cancel()
-		w := &groupWatch{cluster: c.cluster, group: group, members: map[string]Member{}, newest: make(chan View, 1)}
+		w := &views{newest: make(chan View, 1)}
 		var err error
 		c.cluster.Go(func() {
 			defer close(w.newest)
-			err = follow(transport.WithClusterPin(following), c, w)
+			err = follow(transport.WithClusterPin(following), c, &groupWatch{cluster: c.cluster, group: group, onChange: w.apply})
 		})
 		for view := range w.newest {
 			if !yield(view, nil) {
@@ -52,23 +52,23 @@ func (c *Client) WatchGroup(ctx context.Context, group string) iter.Seq2[View, e
 }
 
 type groupWatch struct {
-	cluster *transport.Cluster
-	group   string
-	number  int64
-	members map[string]Member
-	parts   []groupChange // of a change that has not arrived whole
-	last    *View
-	newest  chan View
+	cluster  *transport.Cluster
+	group    string
+	number   int64
+	parts    []groupChange // of a change that has not arrived whole
+	onChange func(parts []groupChange)
 }
 
 type groupChange struct {
 	Number                wire.Int
 	Whole, More           bool
-	Joined, Changed, Left []struct {
-		Name    string
-		Value   []byte
-		Session wire.Int
-	}
+	Joined, Changed, Left []groupMember
+}
+
+type groupMember struct {
+	Name           string
+	Value          []byte
+	Session, Since wire.Int
 }
 
 func (w *groupWatch) resume(ctx context.Context, server *transport.Server) (source[groupChange], error) {
@@ -84,28 +84,40 @@ func (w *groupWatch) startOver() bool {
 
 func (w *groupWatch) onMessage(change groupChange) error {
 	if w.parts = append(w.parts, change); !change.More {
-		w.apply(w.parts)
-		w.parts = nil
+		w.onChange(w.parts)
+		w.number, w.parts = int64(change.Number), nil
 	}
 	return nil
 }
 
-func (w *groupWatch) apply(parts []groupChange) {
-	if parts[0].Whole {
-		clear(w.members)
+// applyChange returns the members after a change, in the same map if it can.
+func applyChange(members map[string]groupMember, parts []groupChange) map[string]groupMember {
+	if parts[0].Whole || members == nil {
+		members = map[string]groupMember{}
 	}
 	for _, part := range parts {
 		for _, member := range part.Left {
-			delete(w.members, member.Name)
+			delete(members, member.Name)
 		}
 		for _, member := range append(part.Joined, part.Changed...) {
-			w.members[member.Name] = Member{member.Name, member.Value, int64(member.Session)}
+			members[member.Name] = member
 		}
-		w.number = int64(part.Number)
 	}
-	view := View{Number: w.number}
+	return members
+}
+
+// views turns a group's changes into views.
+type views struct {
+	members map[string]groupMember
+	last    *View
+	newest  chan View
+}
+
+func (w *views) apply(parts []groupChange) {
+	w.members = applyChange(w.members, parts)
+	view := View{Number: int64(parts[len(parts)-1].Number)}
 	for _, name := range slices.Sorted(maps.Keys(w.members)) {
-		view.Members = append(view.Members, w.members[name])
+		view.Members = append(view.Members, Member{name, w.members[name].Value, int64(w.members[name].Session)})
 	}
 	isSame := func(a, b Member) bool {
 		return a.Name == b.Name && a.Session == b.Session && bytes.Equal(a.Value, b.Value)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"time"
 
 	"conclave.example/conclave/internal/clock"
 	"conclave.example/conclave/internal/core"
@@ -21,6 +22,12 @@ type ServeOptions struct {
 	Capacity int    // the most items that it takes, up to 4,000; 100 by default
 	Weight   int    // its relative share of the items, up to 1,000; 1 by default
 	RideOut  bool   // see [RideOut]
+	// Prepare loads an item while its previous owner still serves it, and its value becomes [Item.Prepared]. For an item
+	// that comes without an offer, it runs just before the function. Its context ends when the item will not come after
+	// all, and when it returns. If it fails, the item stays with its owner or is given back.
+	Prepare func(context.Context, Offer) (any, error)
+	// Discard frees a value of Prepare that no function has got. It is optional.
+	Discard func(prepared any)
 }
 
 // An Item of a pool belongs to one worker at a time.
@@ -30,6 +37,8 @@ type Item struct {
 	Value []byte // as it was when the item was assigned
 	// NewValues has the newest value whenever the key has been written again. It is never closed.
 	NewValues <-chan []byte
+	// Prepared is what [ServeOptions.Prepare] has returned. The previous owner may have written since. The function must free it.
+	Prepared any
 }
 
 // Serve calls the function on a new goroutine for each item that the cluster assigns to this worker. Its context ends
@@ -39,25 +48,39 @@ type Item struct {
 // Serve goes on through outages, and returns when all its functions have: with the error of ctx, with a refusal such as
 // NO_POOL, or with nil after [Client.Drain] or [Client.Close].
 func (c *Client) Serve(ctx context.Context, pool string, function func(context.Context, *Item) error, options ServeOptions) error {
+	return c.serve(ctx, pool, function, options, &poolHealth{pool: pool})
+}
+
+func (c *Client) serve(ctx context.Context, pool string, function func(context.Context, *Item) error, options ServeOptions,
+	health *poolHealth) error {
+	if options.Discard != nil && options.Prepare == nil {
+		return invalid("Discard frees the values of Prepare, which is not set")
+	}
 	name, capacity, weight := cmp.Or(options.Name, nameOfThisProcess()), cmp.Or(options.Capacity, defaultCapacity), cmp.Or(options.Weight, 1)
 	if err := firstError(checkNames(pool, name), checkRange("Capacity", capacity, 1, limits.ItemsPerWorkerMax),
 		checkRange("Weight", weight, 1, limits.WeightMax)); err != nil {
 		return err
 	}
 	room := uint32(capacity)
-	p := &poolRole{function: function, pool: pool, name: name, hasOwnName: options.Name != "",
-		serve: wire.Serve{Pool: pool, Worker: name, Address: bytes.Clone(options.Address), Capacity: &room, Weight: uint32(weight)}}
+	p := &poolRole{function: function, pool: pool, name: name, options: options, health: health,
+		serve: wire.Serve{Pool: pool, Worker: name, Address: bytes.Clone(options.Address), Capacity: &room, Weight: uint32(weight),
+			Prepares: options.Prepare != nil}}
 	p.worker = c.newWorker(p, "serve", pool, options.RideOut)
+	if options.Prepare != nil {
+		p.worker.afterItems = p.onOffers
+	}
 	return p.worker.run(ctx, capacity)
 }
 
 type poolRole struct {
-	worker                *worker
-	function              func(context.Context, *Item) error
-	pool, name            string
-	serve                 wire.Serve
-	hasOwnName, hasServed bool
-	claim                 *core.Operation
+	worker     *worker
+	function   func(context.Context, *Item) error
+	pool, name string
+	serve      wire.Serve
+	options    ServeOptions
+	health     *poolHealth
+	hasServed  bool
+	claim      *core.Operation
 }
 
 func (p *poolRole) register(ctx context.Context, s *session) error {
@@ -87,7 +110,7 @@ func (p *poolRole) register(ctx context.Context, s *session) error {
 
 // keepMs is zero for a name that was made up, under which no successor would ever come.
 func (p *poolRole) keepMs() int64 {
-	if !p.hasOwnName {
+	if p.options.Name == "" {
 		return 0
 	}
 	return p.worker.client.keepMs()
@@ -120,12 +143,24 @@ func valuesOf(j *job) chan []byte {
 	return j.newValues
 }
 
-func (p *poolRole) prepare(j *job, value []byte) func() error {
+func (p *poolRole) callOf(j *job, value []byte) func() error {
 	item := &Item{Grant: j.grant, Key: j.key(), Value: bytes.Clone(value), NewValues: valuesOf(j)}
-	return func() error { return p.function(item.Context(), item) }
+	return func() error {
+		if p.options.Prepare != nil {
+			if err := p.awaitPrepared(j, item); err != nil {
+				return err
+			}
+		}
+		defer time.AfterFunc(itemLastsAfter, p.health.onLasted).Stop()
+		return p.function(item.Context(), item)
+	}
 }
 
 func (p *poolRole) report(j *job, result outcome) (string, any) {
+	j.preparation.settle(false)
+	if !result.wasInterrupted {
+		p.health.onFailed(j.Name, result.failure)
+	}
 	switch logger := p.worker.retries.logger; {
 	case result.wasInterrupted:
 	case result.failure != nil:
@@ -151,7 +186,7 @@ func (p *poolRole) onListed(j *job, item wire.OwnedItem) {
 // passOn delivers a new value, unless a newer one comes first.
 func (p *poolRole) passOn(j *job, item wire.OwnedItem) {
 	for s := j.shift; ; {
-		value, ok := p.worker.valueOf(j, item)
+		value, ok := p.worker.valueOf(p.worker.working, j.key(), item)
 		s.mu.Lock()
 		isWanted := j.item.Revision == item.Revision && s.jobs[j.Assignment] == j && !j.isCalledOff
 		if ok && isWanted {

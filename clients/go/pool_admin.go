@@ -19,6 +19,10 @@ const shardsPerTxn = 64
 type PoolSettings struct {
 	Delay  *time.Duration // how long the items of an expired worker stay without an owner, up to a minute
 	Rejoin *time.Duration // how long they are kept for a worker of the same name, up to ten minutes
+	// PrepareTimeout is how long a worker may prepare an item that another still serves: up to ten minutes, 30 seconds by default.
+	PrepareTimeout *time.Duration
+	// StartWait is how long a pool without workers waits for more after the first has come, up to a minute.
+	StartWait *time.Duration
 }
 
 // Ptr returns a pointer to the value, for a setting.
@@ -44,6 +48,11 @@ type PoolDetails struct {
 	MovesPerMinute int              // zero if rebalancing is not paced
 	WeightedItems  int              // the number of items whose weight is not 1
 	Loads          map[string]int64 // by worker, the sum of the weights of its items
+
+	PrepareTimeout, StartWait time.Duration            // zero if they are not set
+	Offered                   int                      // the number of items that their next owners are preparing
+	Away                      []string                 // the workers whose connections have closed, and whose sessions have yet to expire
+	Probation                 map[string]time.Duration // by worker, how much longer it is the last choice because others crashed before it
 }
 
 // WorkerTrouble names a worker that fails its items or tasks, or does not give items back.
@@ -158,7 +167,9 @@ func (c *Client) UpdatePool(ctx context.Context, pool string, settings PoolSetti
 func (s PoolSettings) fields() (wire.Fields, error) {
 	fields := wire.Fields{}
 	return fields, firstError(setDuration(fields, "delay_ms", "Delay", s.Delay, limits.PoolDelayMax),
-		setDuration(fields, "rejoin_ms", "Rejoin", s.Rejoin, limits.PoolRejoinMax))
+		setDuration(fields, "rejoin_ms", "Rejoin", s.Rejoin, limits.PoolRejoinMax),
+		setDuration(fields, "prepare_ms", "PrepareTimeout", s.PrepareTimeout, limits.PoolPrepareMax),
+		setDuration(fields, "start_wait_ms", "StartWait", s.StartWait, limits.PoolStartWaitMax))
 }
 
 func setDuration(fields wire.Fields, field, option string, value *time.Duration, most time.Duration) error {
@@ -215,10 +226,18 @@ func (c *Client) PoolDetails(ctx context.Context, pool string) (PoolDetails, err
 	err := c.ask(ctx, "pool/describe", reading, wire.Fields{"name": pool}, &answer)
 	_, description := answer.convert()
 	details := PoolDetails{PoolDescription: description, SetAside: answer.SetAside.convert(), Late: answer.Late.convert(),
-		MovesPerMinute: answer.MovesPerMinute, WeightedItems: int(answer.WeightedItems), Loads: map[string]int64{}}
+		MovesPerMinute: answer.MovesPerMinute, WeightedItems: int(answer.WeightedItems), Loads: map[string]int64{},
+		PrepareTimeout: answer.Settings.Prepare.Duration(), StartWait: answer.Settings.StartWait.Duration(), Offered: int(answer.Offered),
+		Probation: map[string]time.Duration{}}
 	for _, w := range answer.Workers {
 		// A worker that was replaced is listed under its successor's name while it has items.
 		details.Loads[w.Name] += int64(w.Load)
+		if w.IsAway {
+			details.Away = append(details.Away, w.Name)
+		}
+		if w.Probation > 0 {
+			details.Probation[w.Name] = w.Probation.Duration()
+		}
 	}
 	return details, err
 }
@@ -281,13 +300,15 @@ func (c *Client) countItems(ctx context.Context, method string, kind effect, req
 type poolAnswer struct {
 	Name     string
 	Settings struct {
-		Delay  wire.Int `json:"delay_ms"`
-		Rejoin wire.Int `json:"rejoin_ms"`
-		Ends   bool
+		Delay     wire.Int `json:"delay_ms"`
+		Rejoin    wire.Int `json:"rejoin_ms"`
+		Prepare   wire.Int `json:"prepare_ms"`
+		StartWait wire.Int `json:"start_wait_ms"`
+		Ends      bool
 	}
-	Items     wire.Int
-	AskedBack wire.Int `json:"asked_back"`
-	Unserved  []struct {
+	Items, Offered wire.Int
+	AskedBack      wire.Int `json:"asked_back"`
+	Unserved       []struct {
 		Why   string
 		Items wire.Int
 	}
@@ -299,6 +320,8 @@ type poolAnswer struct {
 		IsDrained        bool `json:"is_drained"`
 		HasLeft          bool `json:"has_left"`
 		Load             wire.Int
+		IsAway           bool     `json:"is_away"`
+		Probation        wire.Int `json:"probation_ms"`
 	}
 	SetAside       troublesAnswer `json:"set_aside"`
 	Late           troublesAnswer

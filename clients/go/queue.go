@@ -128,7 +128,7 @@ func (q *queueRole) unregister(s *shift) {
 	_, _ = s.perform(context.Background(), "consume", q.consume(0))
 }
 
-func (q *queueRole) prepare(j *job, value []byte) func() error {
+func (q *queueRole) callOf(j *job, value []byte) func() error {
 	j.grant.taskKey = j.key()
 	task := &Task{Grant: j.grant, Queue: j.Source, Key: j.grant.taskKey, Value: value, Attempt: j.attempt()}
 	j.grant.task, j.grant.headers, j.grant.consumer = task, headersOf(j.item.Headers), q

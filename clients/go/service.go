@@ -30,10 +30,10 @@ const readyInterval = 10 * time.Millisecond
 // Like [net/http.ServeMux], it panics at a mistake in the registration: a nil function, a name that has one already, or a
 // service that is running.
 type Service struct {
-	// Config is for the client, which each start makes anew.
+	// Config is for the client, which is a new one after each stop; see [Service.Client].
 	Config Config
 	// Grace is the time for the whole stop, 25 seconds by default. Tasks may finish during four fifths of it, and then
-	// their contexts end.
+	// their contexts end. Items wait for their next owners to prepare them during half of it.
 	Grace time.Duration
 	// Keep has the items of a named worker reserved at a stop; see [Client.DrainForRestart].
 	Keep time.Duration
@@ -48,6 +48,7 @@ type Service struct {
 	jobs         []registeredJob
 	separateJobs []registeredJob // Each has its own worker.
 	latest       *serviceRun
+	client       *Client // of the latest run, or of the first one before that starts
 }
 
 // A part is a declaration or a function of a service.
@@ -94,7 +95,11 @@ func (s *Service) Serve(pool string, function func(context.Context, *Item) error
 		if err := r.awaitDeclaration(subject("pool", pool), func() error { return r.declarer().declarePool(pool, 0, PoolSettings{}) }); err != nil {
 			return err
 		}
-		return r.client.Serve(r.values, pool, call(r), r.withRoomForShards(pool, options))
+		ctx := r.values
+		if options.Prepare != nil {
+			ctx = r.handingOver
+		}
+		return r.client.serve(ctx, pool, call(r), r.withRoomForShards(pool, options), r.readiness.healthOf(pool, r.shardsOf(pool)))
 	}})
 }
 
@@ -221,16 +226,46 @@ func (s *Service) start(ctx context.Context) (*serviceRun, error) {
 		s.checkJobs()); err != nil {
 		return nil, err
 	}
-	client, err := Connect(s.Config)
-	if err != nil {
-		return nil, err
+	if s.client == nil || s.latest != nil {
+		if err := s.connect(); err != nil {
+			return nil, err
+		}
 	}
-	r := &serviceRun{client: client, around: s.Around, values: context.WithoutCancel(ctx), ended: make(chan struct{})}
+	r := &serviceRun{client: s.client, around: s.Around, values: context.WithoutCancel(ctx), ended: make(chan struct{})}
 	r.active, r.requestStop = context.WithCancel(ctx)
+	r.handingOver, r.endHandOver = context.WithCancelCause(r.values)
 	r.launchAll(maps.Clone(s.declarations), s.functions)
 	go r.supervise(cmp.Or(s.Grace, defaultGrace), s.Keep)
 	s.latest = r
 	return r, nil
+}
+
+// Client returns the service's client, for keys, tasks and routers. It can be called before the start, once Config is set,
+// and fails only if that is invalid. The service closes the client when it stops, and makes a new one if it starts again.
+func (s *Service) Client() (*Client, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.client == nil {
+		if err := s.connect(); err != nil {
+			return nil, err
+		}
+	}
+	return s.client, nil
+}
+
+// connect needs the mutex.
+func (s *Service) connect() error {
+	client, err := Connect(s.Config)
+	if err != nil {
+		return err
+	}
+	client.onRegistered = func(kind, name string) {
+		if r := s.latestRun(); r != nil {
+			r.readiness.onAccepted(subject(kind, name))
+		}
+	}
+	s.client = client
+	return nil
 }
 
 // Stop resigns, hands over the items and lets the tasks finish, all within the grace. The service can then start again.
@@ -238,8 +273,15 @@ func (s *Service) start(ctx context.Context) (*serviceRun, error) {
 // It returns the refusal that has ended the service, if one has. It fails with STILL_WORKING if a function has not
 // returned, which keeps what it holds until it does. So the service's own functions write `go service.Stop()`.
 func (s *Service) Stop() error {
-	r := s.latestRun()
+	s.mu.Lock()
+	r, client := s.latest, s.client
 	if r == nil {
+		s.client = nil
+	}
+	s.mu.Unlock()
+	if r == nil && client != nil {
+		return client.Close()
+	} else if r == nil {
 		return nil
 	}
 	r.requestStop()
@@ -261,6 +303,9 @@ func (s *Service) Health() error {
 
 // Ready is nil once all parts are declared and registered, until the service stops or fails. It needs no term, item or
 // task, and an outage does not take it back.
+//
+// A release that fails every item is not ready: that is while three different items of a pool have failed, or all its
+// declared shards, and none has yet been served for ten seconds. The service goes on serving meanwhile.
 func (s *Service) Ready() error {
 	if err := s.Health(); err != nil {
 		return err
@@ -268,7 +313,7 @@ func (s *Service) Ready() error {
 	if awaited := s.latestRun().readiness.missing(); awaited != "" {
 		return newError(ErrNotApplied, "NOT_YET", "the service is not ready, and waits for %s", awaited)
 	}
-	return nil
+	return s.latestRun().readiness.failingPool()
 }
 
 // WaitReady waits until [Service.Ready] is nil, also for a first start on another goroutine. It fails if ctx or the

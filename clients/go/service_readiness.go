@@ -8,11 +8,32 @@ import (
 	"sync"
 )
 
-// readiness knows the declarations, workers and candidates of a service that the cluster has yet to accept.
+// readiness knows the declarations, workers and candidates of a service that the cluster has yet to accept, and how
+// its pools fare.
 type readiness struct {
 	logger  *slog.Logger
 	mu      sync.Mutex
 	awaited map[string]bool
+	pools   []*poolHealth
+}
+
+func (r *readiness) healthOf(pool string, shards int) *poolHealth {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	health := &poolHealth{pool: pool, shards: shards}
+	r.pools = append(r.pools, health)
+	return health
+}
+
+func (r *readiness) failingPool() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, pool := range r.pools {
+		if err := pool.err(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (r *readiness) onAccepted(what string) {

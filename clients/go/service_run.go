@@ -41,6 +41,8 @@ type serviceRun struct {
 	values      context.Context // never ends
 	active      context.Context // ends when the stop begins
 	requestStop context.CancelFunc
+	handingOver context.Context // ends when items can wait no longer for their next owners
+	endHandOver context.CancelCauseFunc
 	ended       chan struct{}
 	steps       sync.WaitGroup
 	running     sync.Map // the source of each *Job whose function has not returned
@@ -81,7 +83,6 @@ func (r *serviceRun) launchAll(declarations, functions map[string]part) {
 	logger.Info("Conclave: the service starts", "parts", strings.Join(slices.Sorted(maps.Keys(functions)), ", "))
 	r.declarations, r.declared = declarations, map[string]func() error{}
 	r.readiness = readiness{logger: logger, awaited: map[string]bool{}}
-	r.client.onRegistered = func(kind, name string) { r.readiness.onAccepted(subject(kind, name)) }
 	for subject, function := range functions {
 		r.readiness.awaited[cmp.Or(function.registersAs, subject)] = true
 	}
@@ -125,8 +126,10 @@ func (r *serviceRun) awaitDeclaration(subject string, ifNone func() error) error
 	return ifNone()
 }
 
+func (r *serviceRun) shardsOf(pool string) int { return r.declarations[subject("pool", pool)].shards }
+
 func (r *serviceRun) withRoomForShards(pool string, options ServeOptions) ServeOptions {
-	shards := r.declarations[subject("pool", pool)].shards
+	shards := r.shardsOf(pool)
 	room := cmp.Or(options.Capacity, min(max(shards, defaultCapacity), limits.ItemsPerWorkerMax))
 	if 0 < room && room < shards {
 		r.client.cluster.Logger.Warn("Conclave: the pool's shards need several copies", "name", pool, "shards", shards, "capacity", room,
@@ -181,6 +184,9 @@ func (r *serviceRun) supervise(grace, keep time.Duration) {
 	<-r.active.Done()
 	r.client.cluster.Logger.Info("Conclave: the service drains", "grace", grace)
 	overdue, drained := time.After(grace), make(chan struct{})
+	defer time.AfterFunc(grace/2, func() {
+		r.endHandOver(newError(ErrLost, "WANTED", "the service stops, and half of its grace is over"))
+	}).Stop()
 	_ = r.client.DrainForRestart(keep) // The start has checked its range.
 	go func() {
 		r.steps.Wait()

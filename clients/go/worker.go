@@ -27,8 +27,8 @@ type role interface {
 	register(ctx context.Context, s *session) error
 	// unregister asks for no more work.
 	unregister(shift *shift)
-	// prepare returns the call of the application's function. It runs under the session's mutex, like onListed.
-	prepare(j *job, value []byte) func() error
+	// callOf returns the call of the application's function. It runs under the session's mutex, like onListed.
+	callOf(j *job, value []byte) func() error
 	// onListed handles the newest value of a job's key, which may be unchanged.
 	onListed(j *job, item wire.OwnedItem)
 	// report returns the operation that ends a job.
@@ -47,6 +47,9 @@ type worker struct {
 	runMax   map[string]time.Duration // by queue; zero is no limit
 	// Unless it is nil, this runs once before the worker registers. It may use the worker's session.
 	setUp func() error
+	// Unless it is nil, this gets each list of items after its assignments were handled, under the session's mutex.
+	afterItems func(s *shift, items wire.Items)
+	helpers    sync.WaitGroup // see goAndAwait
 	// The cluster stops counting work that was lost, but its function may still be running.
 	slots      chan struct{}
 	prefetcher *prefetcher // or nil
@@ -70,6 +73,7 @@ type shift struct {
 	*session
 	assignments core.Assignments
 	jobs        map[core.Assignment]*job
+	offers      map[string]openOffer // by item
 }
 
 // A job is an assignment, from its arrival until it is reported.
@@ -81,7 +85,8 @@ type job struct {
 	item        wire.OwnedItem
 	grant       *Grant // once the work has started
 	isCalledOff bool
-	newValues   chan []byte // see valuesOf
+	newValues   chan []byte  // see valuesOf
+	preparation *preparation // or nil; only the job's goroutine uses it
 }
 
 func (j *job) key() string { return j.ownedKey[len(ownedPrefix):] }
@@ -120,7 +125,17 @@ func (w *worker) run(ctx context.Context, capacity int) error {
 		refused.close()
 	}
 	shift.close()
+	w.helpers.Wait()
 	return firstError(err, ctx.Err())
+}
+
+// goAndAwait starts a goroutine for which the worker waits at its end, after it has given back all its work.
+func (w *worker) goAndAwait(function func()) {
+	w.helpers.Add(1)
+	go func() {
+		defer w.helpers.Done()
+		function()
+	}()
 }
 
 func (w *worker) stayRegistered() error {
@@ -160,6 +175,9 @@ func (w *worker) newShift() *shift {
 		for _, change := range s.assignments.Apply(update) {
 			w.onChange(s, change)
 		}
+		if w.afterItems != nil {
+			w.afterItems(s, update.Items)
+		}
 	})
 	return s
 }
@@ -177,7 +195,7 @@ func (w *worker) onChange(s *shift, change core.Change) {
 	switch j := s.jobs[change.Assignment]; {
 	case change.Kind == core.ItemAssigned:
 		w.start(&job{Assignment: change.Assignment, shift: s, item: change.Item, ownedKey: ownedPrefix + change.Source + "/" + change.Name,
-			ended: make(chan struct{})})
+			ended: make(chan struct{}), preparation: s.takeOffer(change.Name)})
 	case j == nil:
 	case change.Kind == core.ItemLost:
 		j.callOff((*Grant).lose, "NOT_OWNER", "this worker no longer owns it")
@@ -287,12 +305,12 @@ func (w *worker) begin(j *job) (call func() error) {
 	s.mu.Lock()
 	item := j.item
 	s.mu.Unlock()
-	value, hasValue := w.valueOf(j, item)
+	value, hasValue := w.valueOf(w.working, j.key(), item)
 	s.waitUntil(w.accepting, func() bool {
 		isTooLate := !hasValue || j.isCalledOff || w.accepting.Err() != nil || s.core.HasEnded()
 		if !isTooLate && s.mayWork() {
 			j.grant = newGrant(w.working, s.session, j.Name, j.Token, j.ownedKey, w.ridesOut)
-			s.grants[j], call = j.grant, w.prepare(j, value)
+			s.grants[j], call = j.grant, w.callOf(j, value)
 		}
 		return isTooLate || call != nil
 	})
@@ -361,13 +379,13 @@ func (w *worker) await(j *job, call func() error, runMax time.Duration) (ranTooL
 }
 
 // valueOf reads a value that was too large for the event stream.
-func (w *worker) valueOf(j *job, item wire.OwnedItem) (value []byte, ok bool) {
+func (w *worker) valueOf(ctx context.Context, key string, item wire.OwnedItem) (value []byte, ok bool) {
 	if !item.Large {
 		return item.Value, true
 	}
-	found, err := w.client.Get(w.working, j.key())
+	found, err := w.client.Get(ctx, key)
 	if err != nil {
-		w.client.retriesOf("read the value", j.key()).pause(w.working, err)
+		w.client.retriesOf("read the value", key).pause(ctx, err)
 	}
 	if found == nil {
 		return nil, false

@@ -41,7 +41,10 @@ class MoveRun final : private env::Clock {
             {{kMovingNamespace, context.seed, result.counts}, {kMovingNamespace, ~context.seed, result.counts}}} {
     for (uint64_t count = 8 + random_.below(6); count > 0; --count)
       clients_.emplace_back(static_cast<MoveClient::Job>(count % 4), random_.fork(), check_, result.counts);
-    if (has_families) families_.emplace(kMovingNamespace, context.seed, result.counts);
+    if (has_families) {
+      families_.emplace(kMovingNamespace, context.seed, result.counts);
+      for (RegionAdministrator& administrator : administrators_) administrator.use_large_quota();
+    }
   }
 
   void run(Duration time) {

@@ -38,7 +38,10 @@ class RecoveryRun final : private env::Clock {
     for (uint64_t count = 8 + random_.below(8); count > 0; --count) {
       clients_.emplace_back(static_cast<RecoveryClient::Job>(count % 4), random_.fork(), check_, result.counts);
     }
-    if (has_families) families_.emplace("team", seed, result.counts);
+    if (has_families) {
+      families_.emplace("team", seed, result.counts);
+      administrator_.use_large_quota();
+    }
   }
 
   void run(Duration time) {

@@ -108,7 +108,7 @@ void RegionAdministrator::set_up_namespace(Region& region) {
     v1::UpdateNamespace request;
     request.set_name(space_);
     request.mutable_limits()->set_written_bytes_per_second(8000 + random_.below(30'000));
-    request.mutable_limits()->set_stored_bytes(uint64_t{1} << 20);
+    request.mutable_limits()->set_stored_bytes(quota_bytes_);
     call(region, "/conclave.v1.Namespaces/Update", request);
   } else if (has_schedule_ && !space->is_closed && schedule_in(state, space_) == nullptr &&
              is_access_controlled(state) == has_access_control_) {

@@ -18,6 +18,8 @@ class RegionAdministrator {
   // The limits and the schedule are those of the namespace `space`, whose prefix is its name and a slash.
   RegionAdministrator(std::string space, uint64_t seed, std::map<std::string, uint64_t>& counts);
 
+  // For a workload that keeps its results for an hour, and would rightly come to a halt at the usual quota.
+  void use_large_quota() { quota_bytes_ = uint64_t{1} << 26U; }
   // Call this after each step of the region. Returns a violation, or "".
   [[nodiscard]] std::string step(Instant now, Region& region, bool has_faults);
   // Counts the features that `state` has, each with a name that begins with `what`.
@@ -41,6 +43,7 @@ class RegionAdministrator {
   const bool has_schedule_ = random_.coin();
   const bool has_spare_ = random_.coin();
   const bool has_permits_ = random_.coin();
+  uint64_t quota_bytes_ = uint64_t{1} << 20U;
   std::shared_ptr<RegionCall> permit_;
   size_t rebooting_server_ = 0;
 };

@@ -241,6 +241,8 @@ inline constexpr char kNoThread[] = "NO_THREAD";
 inline constexpr char kNotBegun[] = "NOT_BEGUN";
 // Another process leads the election that decides who runs the jobs.
 inline constexpr char kNotLeader[] = "NOT_LEADER";
+// A router has found no owner of the item in time, or none with a newer token.
+inline constexpr char kNoOwner[] = "NO_OWNER";
 // Some work has not stopped, so the client that is being closed keeps its locks until it does.
 inline constexpr char kStillWorking[] = "STILL_WORKING";
 // The work should stop, because somebody asks for the claim or the item is to be handed over.

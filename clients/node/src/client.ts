@@ -18,6 +18,7 @@ import { type CallOptions, Runtime } from "./runtime";
 import type { ClientOptions } from "./settings/settings";
 import { type Int, numberOf } from "./wire/json";
 import { Pool } from "./work/pool";
+import { Router } from "./work/router";
 import { optionsAnd, type Runner } from "./work/runner";
 
 let runtimeOfClient: (client: Client) => Runtime;
@@ -130,6 +131,11 @@ export class Client extends Keys implements AsyncDisposable {
 
   pool(name: string): Pool {
     return new Pool(this.#runtime, name);
+  }
+
+  /** Begins to follow the owners of a pool's items. Make one router for a pool, and share it. */
+  route(pool: string): Router {
+    return new Router(this.#runtime, pool);
   }
 
   schedule(name: string): Schedule {

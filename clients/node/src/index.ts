@@ -26,7 +26,9 @@ export { type CronOptions, type HandleOptions, type LeadOptions, Service, type S
 export type { ServiceServeOptions, ServiceWorkOptions, Work } from "./service/service";
 export type { ClientOptions } from "./settings/settings";
 export type { Bytes } from "./wire/json";
+export type { Offer } from "./work/offers";
 export { type CreatePoolOptions, Pool, type PoolDescription, type PoolSettings } from "./work/pool";
 export { Item, type ItemHandler, type ServeOptions } from "./work/pool-worker";
+export { type Owner, type OwnerOptions, Router } from "./work/router";
 export type { Runner } from "./work/runner";
 export { DoNotRetry, Postpone, RetryAfter } from "./work/verdicts";

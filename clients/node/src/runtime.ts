@@ -32,6 +32,7 @@ export class Runtime {
   readonly lines = new Lines(this);
   readonly injectHeaders: ClientOptions["injectHeaders"];
   readonly #draining = new AbortController();
+  readonly #halfway = new AbortController();
   readonly #stopping = new AbortController();
   readonly #sessions = new Set<Session>();
   readonly #changes = new Changes();
@@ -52,6 +53,11 @@ export class Runtime {
   /** It is aborted when `close` begins. */
   get draining(): AbortSignal {
     return this.#draining.signal;
+  }
+
+  /** It is aborted when half of the grace of `close` is over. */
+  get halfway(): AbortSignal {
+    return this.#halfway.signal;
   }
 
   /** It is aborted when the grace of `close` is over. */
@@ -173,8 +179,10 @@ export class Runtime {
     const { timeoutMs, attemptMs } = this.settings;
     const cause = new NotApplied("CLIENT_CLOSED", "the client was closed");
     this.#draining.abort(cause);
-    if (graceMs > 0) await this.#changes.until(() => under.runners === 0, graceMs, this.stopping);
-    this.#stopping.abort(cause);
+    for (const stage of [this.#halfway, this.#stopping]) {
+      if (graceMs > 0) await this.#changes.until(() => under.runners === 0, graceMs / 2, this.stopping);
+      stage.abort(cause);
+    }
     for (const session of this.#sessions) for (const tenure of session.tenures) tenure.stop(cause.reason, cause.message);
 
     const hasWorkEnded = () => under.runners + under.activities === 0;

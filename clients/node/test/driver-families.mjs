@@ -37,7 +37,7 @@ export function handleFamily(client, prefix, only) {
     async slow() {
       while (!(await client.get(`${prefix}.go`))) await sleep(50);
     },
-    waiter: async () => (await jobs.ping.enqueue(client)).result(),
+    waiter: async (_, { signal }) => (await jobs.ping.enqueue(client)).result({ signal }),
   };
   const service = new Service(client, { jobsAtOnce: 1 });
   for (const name of only ?? Object.keys(jobs)) service.handle(jobs[name], handlers[name], name === "slow" ? { atOnce: 1 } : {});

@@ -13,6 +13,9 @@ let executor = new AbortController();
 let unlocking = new AbortController();
 /** What `drain` ends. */
 const workers = [];
+const routers = new Map();
+/** The service of `serve_prepared`. */
+let preparing;
 
 function log(line) {
   if (isThrowing) throw Object.create(null);
@@ -103,6 +106,23 @@ async function untilReturned(name, runner) {
   tell("returned", name);
 }
 
+const exists = key => client.get(key).then(Boolean, () => false);
+
+async function awaitKey(key, signal) {
+  while (key && !(await exists(key))) await sleep(20, undefined, { signal });
+}
+
+async function prepare(command, { key, name, signal }) {
+  tell("preparing", key);
+  if (command.fails || (command.fails_until && !(await exists(command.fails_until)))) throw new Error("as told");
+  await awaitKey(command.gate, signal).catch(error => {
+    tell("cancelled", key);
+    throw error;
+  });
+  tell("prepared", key);
+  return name;
+}
+
 function addends({ a, b = 1 }) {
   for (const [field, value] of Object.entries({ a, b }))
     if (!Number.isInteger(value)) throw new TypeError(`the field ${field} is no integer`);
@@ -166,6 +186,23 @@ const commands = {
       name,
       client.pool(name).serve({ name: worker, signal: executor.signal }, item => hold(item, item.key, {}, () => false)),
     );
+  },
+
+  serve_prepared(command) {
+    const { name, worker, address } = command;
+    const options = { name: worker, address, prepare: offer => prepare(command, offer), discard: item => tell("freed", `${name}/${item}`) };
+    const handler = item => hold(item, item.key, { prepared: item.prepared }, () => false).finally(() => awaitKey(command.stop_gate));
+    const stopping = new AbortController();
+    preparing = new Service(client).serve(name, options, handler);
+    return untilReturned(name, { ended: preparing.run({ signal: stopping.signal }), drain: async () => stopping.abort() });
+  },
+
+  ready: ({ name }) => tell("ready", name, { is_ready: preparing.isReady }),
+
+  async route({ name, item, shard, wait_ms: waitMs = 0, after }) {
+    if (!routers.has(name)) routers.set(name, client.route(name));
+    const { worker = "", address = "", token = 0 } = (await routers.get(name).owner(item ?? shard, { waitMs, after })) ?? {};
+    tell("owner", name, { worker, address: address.toString(), token });
   },
 
   work: ({ name, at_once: atOnce }) => untilReturned(name, queueOf(name).work({ atOnce, signal: executor.signal }, runTask)),

@@ -54,8 +54,10 @@ def tell(event, name, **fields):
 
 
 def run_to_end(coroutine):
-    with contextlib.suppress(StopIteration):
+    try:
         coroutine.send(None)
+    except StopIteration as end:
+        return end.value
 
 
 def as_function(work):
@@ -206,6 +208,8 @@ class Commands:
         self.unlocks = 0
         self.is_closing = False
         self.handlers = set()
+        self.service = None
+        self.routers = {}
 
     def until_unlock(self):
         before = self.unlocks
@@ -338,6 +342,54 @@ class Commands:
 
         await result_of(self.client.serve(name, self.as_handler(keep), name=worker))
         tell("returned", name)
+
+    async def exists(self, key):
+        with contextlib.suppress(conclave.Error):
+            return await result_of(self.client.get(key)) is not None
+        return False
+
+    async def serve_prepared(self, name, _, worker=None, address="", gate=None, fails=False, fails_until=None, stop_gate=None):
+        async def prepare(offer):
+            tell("preparing", offer.key)
+            try:
+                while gate and not await self.exists(gate):
+                    await result_of(offer.wait(0.02))
+                    offer.check()
+            except (conclave.Lost, asyncio.CancelledError):
+                tell("cancelled", offer.key)
+                raise
+            if fails or (fails_until and not await self.exists(fails_until)):
+                raise ValueError("as told")
+            tell("prepared", offer.key)
+            return offer.name
+
+        async def keep(item):
+            try:
+                await hold(item.key, item, lambda: False, prepared=item.prepared)
+            finally:
+                while stop_gate and not self.is_closing:
+                    # asyncio cancels the function of an item that is wanted or lost, but this one is to go on regardless.
+                    with contextlib.suppress(asyncio.CancelledError):
+                        if await self.exists(stop_gate):
+                            break
+                        await result_of((time.sleep if USES_THREADS else asyncio.sleep)(0.02))
+
+        service = self.service = self.new_service()
+        service.serve(name, name=worker, address=address, prepare=as_function(prepare),
+                      discard=lambda item: tell("freed", f"{name}/{item}"))(as_function(keep))
+        async with entered(service.client), entered(service):
+            await until(lambda: self.is_draining or self.is_closing or not service.is_healthy)
+        tell("returned", name)
+
+    async def ready(self, name, _):
+        tell("ready", name, is_ready=self.service.is_ready)
+
+    async def route(self, name, _, item=None, shard=None, wait_ms=0, after=0):
+        if name not in self.routers:
+            self.routers[name] = self.client.route(name)
+        owner = await result_of(self.routers[name].owner(shard if item is None else item, wait=wait_ms / 1000, after=after))
+        owner = owner or conclave.Owner("", b"", 0)
+        tell("owner", name, worker=owner.worker, address=owner.address.decode(), token=owner.token)
 
     async def work(self, name, _, at_once=1):
         async def run(task):

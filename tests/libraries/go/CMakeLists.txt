@@ -7,6 +7,7 @@ add_test(NAME go_client.library COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_
 add_test(NAME go_client.slow_builds COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/client_test.py ${server} SlowBuilds)
 # Compiling client-go takes minutes, so `make nightly ONLY=kubernetes` tests its adapter.
 add_test(NAME go_client.adapters COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/adapters_test.py ${server} Gocron)
+add_test(NAME go_client.shards COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/shards_test.py ${server})
 set(driver ${CMAKE_CURRENT_BINARY_DIR}/driver)
 add_test(NAME go_client.driver COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/build_driver.py ${driver})
 set(run_driver "env GORACE=atexit_sleep_ms=0 '${driver}'")
@@ -16,7 +17,7 @@ conclave_conformance(go_client.conformance "${run_driver}" FLAGS ${needs_driver}
 add_test(NAME go_client.fallback
   COMMAND /usr/bin/python3 ${conformance_runner} ${server} --driver "${run_driver}" ${needs_driver} --only-http1 Path Primitives Keys)
 
-set(compiling_tests go_client.driver go_client.library go_client.adapters)
+set(compiling_tests go_client.driver go_client.library go_client.adapters go_client.shards)
 set_tests_properties(${compiling_tests} go_client.slow_builds go_client.fallback PROPERTIES LABELS interop COST 200 TIMEOUT 1800
   SKIP_RETURN_CODE 77 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 # One at a time, so that each finds in Go's cache what the last one has compiled.

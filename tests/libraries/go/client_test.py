@@ -57,7 +57,7 @@ class SlowBuilds(unittest.TestCase):
         require(HERE)
         with tempfile.TemporaryDirectory() as directory:
             go(HERE, "build", "-o", directory, "honnef.co/go/tools/cmd/staticcheck")
-            for module in CLIENT, CLIENT / "gocronlock":
+            for module in CLIENT, CLIENT / "gocronlock", ROOT / "examples/shards":
                 subprocess.run([f"{directory}/staticcheck", "./..."], cwd=module, env=environment(HERE), check=True, timeout=1200)
 
     def test_it_compiles_for_other_systems(self):

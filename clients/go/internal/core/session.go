@@ -209,6 +209,8 @@ func (s *Session) onItems(items wire.Items, revision int64) {
 		items.Wanted = append(earlier.Wanted, items.Wanted...)
 		items.Lost = append(earlier.Lost, items.Lost...)
 		items.Changed = append(earlier.Changed, items.Changed...)
+		items.Offered = append(earlier.Offered, items.Offered...)
+		items.Withdrawn = append(earlier.Withdrawn, items.Withdrawn...)
 	}
 	s.partialItems = wire.Items{}
 	if items.More {

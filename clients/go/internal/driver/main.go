@@ -27,6 +27,11 @@ import (
 
 type command struct {
 	Do, Name, Value, Member, Worker, Task, How string
+	Item, Address, Gate                        string
+	StopGate                                   string `json:"stop_gate"`
+	Fails                                      bool
+	FailsUntil                                 string `json:"fails_until"`
+	Shard                                      *int
 	Job                                        string
 	Only                                       []string
 	Numbers                                    []int64
@@ -69,6 +74,7 @@ var (
 	commands = map[string]func(context.Context, command) error{"lock": lock, "elect": elect, "leader": leader, "join": join,
 		"watch": watch, "serve": serve, "work": work, "enqueue": enqueue, "put": put,
 		"outcome": outcome, "work_add": workAdd, "call_add": callAdd, "work_values": workValues, "call_value": callValue,
+		"serve_prepared": servePrepared, "ready": ready, "route": route,
 		"work_family": workFamily, "call_family": callFamily, "call_job": callJob,
 		"get_prefix": getPrefix, "delete_prefix": deletePrefix, "watch_keys": watchKeys, "observe": observe,
 		"create_schedule": createSchedule, "describe_schedule": describeSchedule, "delete_schedule": deleteSchedule,

@@ -3,7 +3,7 @@ import type { MessagePort } from "node:worker_threads";
 import type { Change } from "../core/assignments";
 import type { ClaimRequest, Ending, Kind } from "../core/operation";
 import type { ErrorKind } from "../errors";
-import type { Consume, SessionResponse } from "../generated/messages";
+import type { Consume, Items, SessionResponse } from "../generated/messages";
 import type { Level } from "../log";
 import type { Settings } from "../settings/settings";
 import type { Deadline } from "../time";
@@ -39,7 +39,7 @@ export interface ClaimOrder extends ClaimRequest {
 export type FeedOrder =
   | { of: "keys"; key: Base64; end?: Base64; after: number; clusterId: string; history: History }
   | { of: "election"; name: string }
-  | { of: "group"; name: string };
+  | { of: "group" | "group changes"; name: string };
 
 export interface KeyEvent {
   key: Base64;
@@ -56,6 +56,21 @@ export interface LeaderEvent {
 export interface ViewEvent {
   number: number;
   members: { name: string; value: Base64; session: string }[];
+}
+
+export interface GroupMember {
+  name: string;
+  value: Base64;
+  session: string;
+  /** The create revision of its key. */
+  since: number;
+}
+
+/** The members have joined or changed, after the others have left. */
+export interface GroupChangeEvent {
+  isWhole: boolean;
+  left: string[];
+  members: GroupMember[];
 }
 
 /** Each method is answered once, with its result or an error. */
@@ -95,7 +110,9 @@ export type SessionEvent =
   | { type: "accepted"; claim: Handle; isQueued: boolean }
   | { type: "lost"; claim: Handle; reason: string; note: string }
   | { type: "wanted"; claim: Handle; note: string }
-  | { type: "assignment"; change: Change; offer?: Offer };
+  | { type: "assignment"; change: Change; offer?: Offer }
+  /** It follows the assignments of the same message, and has only the fields about offers. */
+  | { type: "offers"; items: Items };
 
 export type FromThread =
   | { type: "result"; id: number; result?: unknown }

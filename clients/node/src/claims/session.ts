@@ -8,7 +8,7 @@ import type { Tenure } from "./tenure";
 
 const LOSSES: Record<string, string> = { FORCED: "it was released by force", REPLACED: "another session has taken the name" };
 
-export type OnAssignment = (session: Session, event: SessionEvent & { type: "assignment" }) => void;
+export type OnAssignment = (session: Session, event: SessionEvent & { type: "assignment" | "offers" }) => void;
 
 export class Session {
   readonly handle: Handle;
@@ -84,7 +84,7 @@ export class Session {
       this.end ??= event;
       for (const tenure of this.tenures) tenure.lose(event.reason, event.message);
       this.#closeIfUnused();
-    } else if (event.type === "assignment") {
+    } else if (event.type === "assignment" || event.type === "offers") {
       this.onAssignment?.(this, event);
     } else {
       this.claims.get(event.claim)?.onEvent(event);

@@ -202,9 +202,19 @@ export class SessionCore extends Operations {
     this.#itemParts.push(last);
     if (last.more) return;
     const parts = this.#itemParts.splice(0);
-    const all = (list: "yours" | "wanted" | "lost" | "changed") => parts.flatMap(part => part[list] ?? []);
+    const all = (list: "yours" | "wanted" | "lost" | "changed" | "offered" | "withdrawn") => parts.flatMap(part => part[list] ?? []);
     const items =
-      parts.length === 1 ? last : { ...last, yours: all("yours"), wanted: all("wanted"), lost: all("lost"), changed: all("changed") };
+      parts.length === 1
+        ? last
+        : {
+            ...last,
+            yours: all("yours"),
+            wanted: all("wanted"),
+            lost: all("lost"),
+            changed: all("changed"),
+            offered: all("offered"),
+            withdrawn: all("withdrawn"),
+          };
     if (!this.hasEnded) this.events.push({ type: "items", items, revision });
   }
 

@@ -3,6 +3,7 @@ import { quoted } from "../log";
 import type { Runtime } from "../runtime";
 import { Changes, ignore, onAbort, sleep, within } from "../waiting";
 import type { Run } from "../work/runner";
+import type { TrackRecord } from "../work/track-record";
 import { Declarer } from "./declarer";
 
 /**
@@ -21,6 +22,7 @@ export class ServiceRun {
   readonly changes = new Changes();
   readonly #ending = new AbortController();
   readonly #runs = new Set<Run>();
+  readonly #trackRecords = new Map<string, TrackRecord>();
 
   /** `running` has the source of each handler that has not returned. */
   constructor(
@@ -44,6 +46,12 @@ export class ServiceRun {
     return !this.#ending.signal.aborted;
   }
 
+  /** The parts that keep it from being ready, each with its trouble if it has any. */
+  get unready(): string[] {
+    const failing = [...this.#trackRecords].filter(([, { trouble }]) => trouble);
+    return [...this.awaited, ...failing.map(([subject, { trouble }]) => `${subject}: ${trouble}`)];
+  }
+
   requestStop(): void {
     this.#ending.abort(new NotApplied("CANCELLED", "the service stops"));
     this.changes.notify();
@@ -60,7 +68,9 @@ export class ServiceRun {
 
     this.runtime.log("info", `the service drains, for up to ${graceMs} ms`);
     for (const run of this.#runs) run.drain().catch(ignore);
-    if (await within(finished, graceMs * 0.8)) return;
+    if (await within(finished, graceMs * 0.5)) return;
+    for (const run of this.#runs) if (run.prepares) run.halt(new NotApplied("CLIENT_CLOSED", "half of the service's grace is over"));
+    if (await within(finished, graceMs * 0.3)) return;
     for (const run of this.#runs) run.halt(new NotApplied("CLIENT_CLOSED", "the service's grace is almost over"));
     await within(finished, graceMs * 0.2);
     // If only the cluster is late, the sessions expire.
@@ -82,6 +92,7 @@ export class ServiceRun {
       if (!this.isActive) return;
       const run = start();
       this.#runs.add(run);
+      if (run.trackRecord) this.#follow(subject, run.trackRecord);
       await run.ready();
       this.awaited.delete(subject);
       if (this.awaited.size === 0) this.runtime.log("info", "the service is ready");
@@ -92,6 +103,14 @@ export class ServiceRun {
       const message = `cannot go on with ${subject}: ${messageOf(cause)}`;
       this.#fail(cause instanceof ConclaveError ? errorOfKind(cause.kind, cause.reason, message) : new Error(message, { cause }));
     }
+  }
+
+  #follow(subject: string, record: TrackRecord): void {
+    this.#trackRecords.set(subject, record);
+    record.onChange = () => {
+      if (record.trouble) this.runtime.log("warn", `the service is not ready because of ${subject}: ${record.trouble}`);
+      this.changes.notify();
+    };
   }
 
   #fail(error: Error): void {

@@ -55,7 +55,7 @@ export interface ServiceWorkOptions extends Omit<WorkOptions, "signal"> {
   settings?: QueueSettings;
 }
 
-export interface ServiceServeOptions extends Omit<ServeOptions, "signal"> {
+export interface ServiceServeOptions<Prepared = unknown> extends Omit<ServeOptions<Prepared>, "signal"> {
   /** The service creates this many numbered items. By default, the capacity lets one copy serve them all, up to 4,000. */
   shards?: number;
   settings?: PoolSettings;
@@ -103,9 +103,12 @@ export class Service implements AsyncDisposable {
     return this.#run?.isActive ?? false;
   }
 
-  /** It is true once the cluster has accepted all parts, until the service stops or fails. An outage does not take that back. */
+  /**
+   * It is true once the cluster has accepted all parts, until the service stops or fails. An outage does not take that back. It is false
+   * while a pool's worker has failed three items, or all shards, and has never kept one for ten seconds.
+   */
   get isReady(): boolean {
-    return this.isHealthy && this.#run?.awaited.size === 0;
+    return this.isHealthy && this.#run?.unready.length === 0;
   }
 
   /** Registers a job's function. The jobs without `atOnce` share one worker, and take turns. */
@@ -182,14 +185,14 @@ export class Service implements AsyncDisposable {
 
   /** Registers the handler for a pool's items, and creates the pool if that is missing. */
   serve(pool: string, handler: ItemHandler): this;
-  serve(pool: string, options: ServiceServeOptions, handler: ItemHandler): this;
+  serve<Prepared = undefined>(pool: string, options: ServiceServeOptions<Prepared>, handler: ItemHandler<Prepared>): this;
   serve(pool: string, first: ServiceServeOptions | ItemHandler, second?: ItemHandler): this {
     const [{ shards = 0, settings = {}, ...options }, handler] = optionsAnd<ServiceServeOptions, ItemHandler>(first, second);
     checkCount("shards", shards, 0, limits.SHARDS_MAX);
     const capacity = options.capacity ?? Math.min(Math.max(shards, DEFAULT_CAPACITY), limits.ITEMS_PER_WORKER_MAX);
     const fields = { ...poolFields(settings) };
     const call = (item: Item) => this.#call({ kind: "item", source: pool, grant: item }, () => handler(item));
-    const start = poolWorker(this.#runtime, checkName(pool), { ...options, capacity }, call);
+    const start = poolWorker(this.#runtime, checkName(pool), { ...options, capacity }, call, shards);
     this.#checkNew(`the pool ${quoted(pool)}`);
     this.#parts.set(`the pool ${quoted(pool)}`, async declarer => {
       if (capacity < shards)
@@ -248,7 +251,7 @@ export class Service implements AsyncDisposable {
     await run?.changes.until(() => this.isReady || !run.isActive, Infinity, signal);
     if (this.isReady) return;
     if (run?.isActive === false) throw run.failure ?? new Rejected("CLIENT_CLOSED", "the service is not running");
-    throw interruption(signal!, "not_applied", `the service still waits for ${run ? [...run.awaited].join(", ") : "its start"}`);
+    throw interruption(signal!, "not_applied", `the service still waits for ${run ? run.unready.join(", ") : "its start"}`);
   }
 
   /**

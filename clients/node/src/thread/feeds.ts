@@ -1,5 +1,5 @@
 // The three things that can be watched: keys, the leader of an election, and the members of a group.
-import type { FeedOrder, KeyEvent, LeaderEvent, ViewEvent } from "../bridge/protocol";
+import type { FeedOrder, GroupChangeEvent, KeyEvent, LeaderEvent, ViewEvent } from "../bridge/protocol";
 import { Rejected } from "../errors";
 import { checkHistory } from "../keys/history";
 import type { Answer, Call, Cluster } from "../transport/cluster";
@@ -11,12 +11,15 @@ const UNREAD_BYTES_MAX = 2 * 1024 * 1024;
 const EVENT_OVERHEAD_BYTES = 100;
 /** A reader that is further behind skips the oldest leaders. */
 const UNREAD_LEADERS_MAX = 64;
+/** For a reader that is further behind, the server sums up the changes when the feed resumes. */
+const UNREAD_GROUP_CHANGES_MAX = 1000;
 
 type Post = (path: string, request: object) => Promise<Answer>;
 type Resumed = Promise<Pick<Call, "path" | "body" | "waitsForLeader">>;
 
 export function feedOf(cluster: Cluster, order: FeedOrder): Feed<unknown> {
   if (order.of === "keys") return new KeyFeed(cluster, order);
+  if (order.of === "group changes") return new GroupChangeFeed(cluster, order.name);
   return order.of === "election" ? new LeaderFeed(cluster, order.name) : new GroupFeed(cluster, order.name);
 }
 
@@ -123,12 +126,10 @@ class LeaderFeed extends Feed<LeaderEvent> {
   }
 }
 
-class GroupFeed extends Feed<ViewEvent> {
+abstract class GroupFollower<Event> extends Feed<Event> {
   #number = 0;
-  readonly #members = new Map<string, ViewEvent["members"][number]>();
   /** Those of a change that has not arrived whole. */
   #parts: Answer[] = [];
-  #lastMembers?: string;
 
   constructor(
     cluster: Cluster,
@@ -136,6 +137,8 @@ class GroupFeed extends Feed<ViewEvent> {
   ) {
     super(cluster);
   }
+
+  protected abstract onChange(change: GroupChangeEvent, number: number): void;
 
   protected resume(): Resumed {
     this.#parts = [];
@@ -150,22 +153,44 @@ class GroupFeed extends Feed<ViewEvent> {
     this.#parts.push(change);
     if (change.more) return;
     const number = integerOf(change.number);
-    if (this.#parts[0]?.whole) this.#members.clear();
-    for (const { left, joined, changed } of this.#parts.splice(0)) {
-      for (const member of listOf(left)) this.#members.delete(textOf(fieldsOf(member).name));
-      for (const { name, value, session } of [...listOf(joined), ...listOf(changed)].map(fieldsOf)) {
-        this.#members.set(textOf(name), { name: textOf(name), value: textOf(value), session: textOf(session) });
-      }
-    }
+    const parts = this.#parts.splice(0);
+    const left = parts.flatMap(part => listOf(part.left)).map(member => textOf(fieldsOf(member).name));
+    const members = parts
+      .flatMap(part => [...listOf(part.joined), ...listOf(part.changed)])
+      .map(fieldsOf)
+      .map(each => ({ name: textOf(each.name), value: textOf(each.value), session: textOf(each.session), since: integerOf(each.since) }));
+    this.onChange({ isWhole: Boolean(parts[0]?.whole), left, members }, number);
     this.#number = number;
-    const members = [...this.#members.values()].sort((one, other) => (one.name < other.name ? -1 : 1));
-    const text = JSON.stringify(members);
-    if (text !== this.#lastMembers) this.unread = [{ number, members }]; // A slow reader skips to the newest view.
-    this.#lastMembers = text;
   }
 
   protected startOver(): boolean {
     this.#number = 0;
     return true;
+  }
+}
+
+class GroupFeed extends GroupFollower<ViewEvent> {
+  readonly #members = new Map<string, ViewEvent["members"][number]>();
+  #lastMembers?: string;
+
+  protected onChange(change: GroupChangeEvent, number: number): void {
+    if (change.isWhole) this.#members.clear();
+    for (const name of change.left) this.#members.delete(name);
+    for (const { name, value, session } of change.members) this.#members.set(name, { name, value, session });
+    const members = [...this.#members.values()].sort((one, other) => (one.name < other.name ? -1 : 1));
+    const text = JSON.stringify(members);
+    if (text !== this.#lastMembers) this.unread = [{ number, members }]; // A slow reader skips to the newest view.
+    this.#lastMembers = text;
+  }
+}
+
+/** One change costs the same, however large the group is. */
+class GroupChangeFeed extends GroupFollower<GroupChangeEvent> {
+  protected onChange(change: GroupChangeEvent): void {
+    this.unread.push(change);
+  }
+
+  protected override isTooFarAhead(): boolean {
+    return this.unread.length > UNREAD_GROUP_CHANGES_MAX;
   }
 }

@@ -101,6 +101,9 @@ export class Intake {
       }
       this.tell({ type: "assignment", change, offer });
     }
+    const { whole, offered, withdrawn } = items;
+    if (this.#isPool && (whole || offered?.length || withdrawn?.length))
+      this.tell({ type: "offers", items: { whole, offered, withdrawn } });
     if (!this.#cancelSurplusTimer) this.#returnLateSurplus();
   }
 

@@ -14,6 +14,10 @@ export interface PoolSettings {
   delayMs?: number;
   /** How long an item is reserved for a restarting worker of the same name, up to ten minutes. */
   rejoinMs?: number;
+  /** How long a worker may prepare an item, up to ten minutes. 30 seconds by default. */
+  prepareTimeoutMs?: number;
+  /** How long a pool without workers waits for more after the first has come, up to a minute. */
+  startWaitMs?: number;
 }
 
 export interface CreatePoolOptions extends PoolSettings, CallOptions {
@@ -23,7 +27,12 @@ export interface CreatePoolOptions extends PoolSettings, CallOptions {
 
 export interface PoolDescription {
   items: number;
-  workers: { name: string; items: number; capacity: number }[];
+  /** The number of items that their next owners are preparing. */
+  offered: number;
+  /** Zero stands for the default. */
+  settings: Required<PoolSettings>;
+  /** The connection of a worker that is away has closed. One that came soon after others crashed is the last choice for `probationMs`. */
+  workers: { name: string; items: number; capacity: number; isAway: boolean; probationMs: number }[];
 }
 
 /** A set of items, each of which the cluster assigns to one worker at a time. */
@@ -53,18 +62,37 @@ export class Pool {
 
   /** Calls the handler for each item that the cluster assigns to this worker. */
   serve(handler: ItemHandler): Runner;
-  serve(options: ServeOptions, handler: ItemHandler): Runner;
+  serve<Prepared = undefined>(options: ServeOptions<Prepared>, handler: ItemHandler<Prepared>): Runner;
   serve(first: ServeOptions | ItemHandler, second?: ItemHandler): Runner {
     return poolWorker(this.#runtime, this.name, ...optionsAnd<ServeOptions, ItemHandler>(first, second))();
   }
 
   async describe(options: CallOptions = {}): Promise<PoolDescription> {
     const signal = signalOf(options);
-    type Answer = { items?: Int; workers?: { name: string; items?: Int; capacity?: Int }[] };
-    const { items, workers = [] } = await this.#runtime.call<Answer>("/v1/pool/describe", "reading", { name: this.name }, signal);
+    type Listed = { name: string; items?: Int; capacity?: Int; is_away?: boolean; probation_ms?: Int };
+    type Answer = { items?: Int; offered?: Int; settings?: Record<string, Int>; workers?: Listed[] };
+    const {
+      items,
+      offered,
+      settings = {},
+      workers = [],
+    } = await this.#runtime.call<Answer>("/v1/pool/describe", "reading", { name: this.name }, signal);
     return {
       items: numberOf(items),
-      workers: workers.map(each => ({ name: each.name, items: numberOf(each.items), capacity: numberOf(each.capacity) })),
+      offered: numberOf(offered),
+      settings: {
+        delayMs: numberOf(settings.delay_ms),
+        rejoinMs: numberOf(settings.rejoin_ms),
+        prepareTimeoutMs: numberOf(settings.prepare_ms),
+        startWaitMs: numberOf(settings.start_wait_ms),
+      },
+      workers: workers.map(each => ({
+        name: each.name,
+        items: numberOf(each.items),
+        capacity: numberOf(each.capacity),
+        isAway: each.is_away ?? false,
+        probationMs: numberOf(each.probation_ms),
+      })),
     };
   }
 
@@ -76,10 +104,17 @@ export class Pool {
 
 /** @internal */
 export function poolFields(settings: PoolSettings): object {
-  const { delayMs, rejoinMs } = checkOptions(settings, ["delayMs", "rejoinMs"]);
+  const { delayMs, rejoinMs, prepareTimeoutMs, startWaitMs } = checkOptions(settings, [
+    "delayMs",
+    "rejoinMs",
+    "prepareTimeoutMs",
+    "startWaitMs",
+  ]);
   return {
     delay_ms: checkMs("delayMs", delayMs, limits.POOL_DELAY_MAX_MS),
     rejoin_ms: checkMs("rejoinMs", rejoinMs, limits.POOL_REJOIN_MAX_MS),
+    prepare_ms: checkMs("prepareTimeoutMs", prepareTimeoutMs, limits.POOL_PREPARE_MAX_MS),
+    start_wait_ms: checkMs("startWaitMs", startWaitMs, limits.POOL_START_WAIT_MAX_MS),
   };
 }
 

@@ -2,6 +2,7 @@ import { checkFunction } from "../checks";
 import { closedError, NotApplied } from "../errors";
 import type { Runtime } from "../runtime";
 import { deferred, ignore, onAbort } from "../waiting";
+import type { TrackRecord } from "./track-record";
 
 /** A worker or a candidate. It goes on through outages, and keeps the process alive until it has ended. */
 export interface Runner extends AsyncDisposable {
@@ -21,17 +22,29 @@ export interface Runner extends AsyncDisposable {
 /** @internal */
 export class Run implements Runner {
   readonly ended: Promise<void>;
+  /** Only a pool's worker has one. */
+  readonly trackRecord?: TrackRecord;
+  /** Its drain waits for the next owners of its items, which may take half of a grace. */
+  readonly prepares: boolean;
   readonly #draining = new AbortController();
   readonly #stopping = new AbortController();
   readonly #ready = deferred();
   #isReady = false;
 
   /** The signal stops it. */
-  constructor(runtime: Runtime, signal: AbortSignal | undefined, body: (run: Run) => Promise<void>) {
+  constructor(
+    runtime: Runtime,
+    signal: AbortSignal | undefined,
+    body: (run: Run) => Promise<void>,
+    pool?: Pick<Run, "prepares" | "trackRecord">,
+  ) {
+    this.trackRecord = pool?.trackRecord;
+    this.prepares = pool?.prepares ?? false;
     const cleanUps = [
       runtime.begin("runners"),
       onAbort(runtime.draining, () => this.#draining.abort(runtime.draining.reason)),
       onAbort(runtime.stopping, () => this.halt(runtime.stopping.reason as NotApplied)),
+      onAbort(this.prepares ? runtime.halfway : undefined, () => this.halt(runtime.halfway.reason as NotApplied)),
       onAbort(signal, () => this.halt()),
     ];
     this.#ready.promise.catch(ignore);

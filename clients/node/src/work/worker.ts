@@ -10,7 +10,7 @@ import type { OnAssignment, Session } from "../claims/session";
 import { Tenure } from "../claims/tenure";
 import type { Ending, Kind } from "../core/operation";
 import type { ConclaveError } from "../errors";
-import type { OwnedItem } from "../generated/messages";
+import type { Items, OwnedItem } from "../generated/messages";
 import { readKey } from "../keys/txn";
 import { quoted } from "../log";
 import { Retries, type Runtime } from "../runtime";
@@ -69,7 +69,7 @@ export abstract class Worker {
   /** By SOURCE/NAME. */
   readonly #latestRuns = new Map<string, Promise<void>>();
   /** Handlers see the AsyncLocalStorage of whoever started the worker, and not that of the client's first call. */
-  readonly #context = new AsyncResource("conclave.worker");
+  protected readonly context = new AsyncResource("conclave.worker");
 
   constructor(
     protected readonly runtime: Runtime,
@@ -89,6 +89,12 @@ export abstract class Worker {
   /** Handles the newest value of an assignment's key, which may be unchanged. */
   protected abstract onListed(assignment: Assignment, item: OwnedItem): void;
   protected abstract runMaxMsOf(source: string): number | undefined;
+  protected onAssigned?(assignment: Assignment): void;
+  protected onOffers?(items: Items): void;
+  /** Comes before the handler. Returns an outcome if the handler is not to be called. */
+  protected prepare?(assignment: Assignment, value: Buffer): Promise<Outcome | undefined>;
+  /** Says whether what was prepared has been given up since. */
+  protected isUnprepared?(assignment: Assignment): boolean;
 
   async work(): Promise<void> {
     const { run, runtime } = this;
@@ -119,7 +125,7 @@ export abstract class Worker {
   }
 
   /** Reads a value that was too large for the stream. Returns undefined if it cannot. */
-  protected async valueOf({ key }: Assignment, item: OwnedItem): Promise<Buffer | undefined> {
+  protected async valueOf(key: string, item: OwnedItem): Promise<Buffer | undefined> {
     if (!item.large) return bytesOf(item.value);
     try {
       return (await readKey(this.runtime, key, { signal: this.run.stopping }))?.value;
@@ -129,7 +135,10 @@ export abstract class Worker {
     }
   }
 
-  readonly #onAssignment: OnAssignment = (session, { change: { type, key: id, source, item }, offer }) => {
+  readonly #onAssignment: OnAssignment = (session, event) => {
+    if (event.type === "offers") return this.onOffers?.(event.items);
+    const { type, key: id, source, item } = event.change;
+    const { offer } = event;
     const known = this.assignments.get(id);
     if (type === "assigned") {
       const name = item.item ?? "";
@@ -144,6 +153,7 @@ export abstract class Worker {
 
   #start(id: string, assignment: Assignment): void {
     const { key, session } = assignment;
+    this.onAssigned?.(assignment);
     // An item that was lost can come back with a new token while its old handler is still stopping.
     const previous = this.#latestRuns.get(key);
     const running = (async () => {
@@ -167,8 +177,10 @@ export abstract class Worker {
   async #workOn(assignment: Assignment): Promise<Outcome> {
     const { session, name, key, token, offer, item } = assignment;
     const { bridge } = this.runtime;
-    const value = item.large ? await this.valueOf(assignment, item) : bytesOf(item.value);
+    const value = item.large ? await this.valueOf(key, item) : bytesOf(item.value);
     const isTooLate = () => assignment.isCalledOff || session.end !== undefined || this.run.draining.aborted;
+    const unprepared = this.prepare && value && !isTooLate() ? await this.prepare(assignment, value) : undefined;
+    if (unprepared) return unprepared;
     const isDecided = () => isTooLate() || session.mayWork;
     for (;;) {
       const turn = dueTurn();
@@ -176,6 +188,7 @@ export abstract class Worker {
       if (!turn && isDecided()) break;
       await (turn ?? session.changes.until(isDecided, Infinity, this.run.draining));
     }
+    if (this.isUnprepared?.(assignment)) return { type: "interrupted" };
     // The library's thread may have returned the task, because it was fetched ahead or the event loop was blocked.
     if (!value || isTooLate() || (offer && !bridge.memory?.settle(offer))) return { type: "interrupted" };
 
@@ -199,7 +212,7 @@ export abstract class Worker {
     const wasToldToStop = () => tenure.mustStop() && tenure.completion !== "done";
     const start = this.runtime.bridge.newHandle();
     try {
-      const returned: unknown = await this.#context.runInAsyncScope(() => this.callHandler(assignment, tenure, value));
+      const returned: unknown = await this.context.runInAsyncScope(() => this.callHandler(assignment, tenure, value));
       // A handler that never looks at its own signal still returns early when a close ends its watch, or the work under its lock.
       const mayBeUnfinished = (tenure.canHaveHeard || this.runtime.hasCutShortSince(start)) && wasToldToStop();
       return mayBeUnfinished ? { type: "interrupted", hasReturned: true } : { type: "returned", value: returned };

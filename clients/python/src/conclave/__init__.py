@@ -31,16 +31,17 @@ from ._jobs import JobOptions, JobTask
 from ._jobs_threads import Job, JobHandle, current_task
 from ._keys import KeyValue, Listing, TxnResult
 from ._new_tasks import NewTask
+from ._routes import Owner
 from ._schedules import ScheduleDescription
 from ._service_threads import Service
-from ._threads import Client, Held, Item, Membership, Task, connect
+from ._threads import Client, Held, Item, Membership, Offer, Router, Task, connect
 from ._watches import Change
 
 __all__ = ["AwaitedState", "AwaitedTask", "Change", "Client", "DoNotRetry", "Enqueued", "Error", "Guard", "Held", "Item", "ItemDescription",
            "Job", "JobHandle", "JobOptions", "JobTask", "KeyValue", "Leader", "Listing", "Lost", "Member", "Membership", "NewTask",
-           "NotAcquired", "NotApplied", "PoolDescription", "Postpone", "Purged", "QueueDescription", "QueueSettings", "Rejected", "Retried",
-           "RetryAfter", "ScheduleDescription", "Service", "StoredSettings", "Task", "TaskDead", "TaskDescription", "TxnResult", "Unknown",
-           "View", "WorkerDescription", "WorkerTrouble", "aio", "connect", "current_task"]
+           "NotAcquired", "NotApplied", "Offer", "Owner", "PoolDescription", "Postpone", "Purged", "QueueDescription", "QueueSettings",
+           "Rejected", "Retried", "RetryAfter", "Router", "ScheduleDescription", "Service", "StoredSettings", "Task", "TaskDead",
+           "TaskDescription", "TxnResult", "Unknown", "View", "WorkerDescription", "WorkerTrouble", "aio", "connect", "current_task"]
 
 # Tracebacks then show the names that a program can catch.
 for _kind in (DoNotRetry, Error, Lost, NotAcquired, NotApplied, Postpone, Rejected, RetryAfter, TaskDead, Unknown):

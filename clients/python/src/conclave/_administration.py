@@ -78,6 +78,8 @@ class WorkerDescription:
     is_drained: bool
     has_left: bool
     load: int = 0  #: the sum of the weights of its items
+    is_away: bool = False  #: Its connection has closed, and it keeps its items until its session expires.
+    probation: float = 0  #: It has come soon after others crashed, and is the last choice for this much longer.
 
 
 @dataclass(frozen=True)
@@ -100,12 +102,15 @@ class PoolDescription:
     is_being_deleted: bool
     items: int
     asked_back: int
-    unserved: dict[str, int]  #: The items without an owner are counted by their reason, such as NO_WORKERS.
+    unserved: dict[str, int]  #: The items that nobody serves are counted by their reason, such as NO_WORKERS.
     workers: tuple[WorkerDescription, ...]
     set_aside: tuple[WorkerTrouble, ...] = ()  #: They have failed three items in a row, and get only probes.
     late: tuple[WorkerTrouble, ...] = ()  #: They were asked for items over a minute ago.
     moves_per_minute: int = 0  #: zero if rebalancing is not paced
     weighted_items: int = 0  #: the number of items whose weight is not 1
+    prepare_timeout: float = 0  #: zero for the default of 30 seconds
+    start_wait: float = 0
+    offered: int = 0  #: the number of items that their next owners are preparing
 
 
 @dataclass(frozen=True)
@@ -116,10 +121,11 @@ class ItemDescription:
     worker: str | None
     token: int
     next_worker: str | None  #: This is set during a recall, and is "-" if no worker is to get the item.
-    reason: str | None  #: why the item has no owner
+    reason: str | None  #: why nobody serves the item
     free_in: float  #: how much longer it is held back, delayed or kept
     weight: int = 1
-    error: str = ""  #: with which a worker last gave it back, within an hour
+    error: str = ""  #: with which a worker last gave it back or failed to prepare it, within an hour
+    offered_to: str | None = None  #: the worker that is preparing it
 
 
 def _troubles_of(answer: Message, field: str) -> tuple[WorkerTrouble, ...]:
@@ -131,33 +137,43 @@ def _pool_of(pool: Message) -> PoolDescription:
     settings = pool.get("settings", {})
     workers = tuple(WorkerDescription(worker["name"], int_field(worker, "session"), int_field(worker, "items"),
                                       int_field(worker, "asked_back"), int_field(worker, "capacity"), int_field(worker, "weight"),
-                                      worker.get("is_drained", False), worker.get("has_left", False), int_field(worker, "load"))
+                                      worker.get("is_drained", False), worker.get("has_left", False), int_field(worker, "load"),
+                                      worker.get("is_away", False), seconds_field(worker, "probation_ms"))
                     for worker in pool.get("workers", ()))
     return PoolDescription(pool["name"], seconds_field(settings, "delay_ms"), seconds_field(settings, "rejoin_ms"),
                            settings.get("ends", False), int_field(pool, "items"), int_field(pool, "asked_back"),
                            {count["why"]: int_field(count, "items") for count in pool.get("unserved", ())}, workers,
                            _troubles_of(pool, "set_aside"), _troubles_of(pool, "late"), int_field(pool, "moves_per_minute"),
-                           int_field(pool, "weighted_items"))
+                           int_field(pool, "weighted_items"), seconds_field(settings, "prepare_ms"),
+                           seconds_field(settings, "start_wait_ms"), int_field(pool, "offered"))
 
 
-def _pool_settings(delay: Seconds | None, rejoin: Seconds | None) -> Message:
-    return {f"{name}_ms": checked_milliseconds(name, seconds, most)
-            for name, seconds, most in (("delay", delay, _limits.POOL_DELAY_MAX), ("rejoin", rejoin, _limits.POOL_REJOIN_MAX))
-            if seconds is not None}
+def _pool_settings(delay: Seconds | None, rejoin: Seconds | None, prepare_timeout: Seconds | None, start_wait: Seconds | None) -> Message:
+    settings = (("delay_ms", "delay", delay, _limits.POOL_DELAY_MAX), ("rejoin_ms", "rejoin", rejoin, _limits.POOL_REJOIN_MAX),
+                ("prepare_ms", "prepare_timeout", prepare_timeout, _limits.POOL_PREPARE_MAX),
+                ("start_wait_ms", "start_wait", start_wait, _limits.POOL_START_WAIT_MAX))
+    return {field: checked_milliseconds(option, seconds, most) for field, option, seconds, most in settings if seconds is not None}
 
 
-async def create_pool(engine: Engine, pool: str, *, shards: int = 0, delay: Seconds = 0, rejoin: Seconds = 0) -> bool:
+async def create_pool(engine: Engine, pool: str, *, shards: int = 0, delay: Seconds = 0, rejoin: Seconds = 0, prepare_timeout: Seconds = 0,
+                      start_wait: Seconds = 0) -> bool:
     """Declares a pool, and returns whether it is new.
 
     - `shards` also creates that many numbered items, unless they exist. For example, 16 shards are the items 00 to 15, or 0 to 15 in a
       pool that began with up to ten.
     - `delay` keeps a lost worker's items unassigned for that many seconds.
     - `rejoin` reserves a crashed worker's items for that many seconds for a worker of the same name.
+    - `prepare_timeout` is how many seconds a worker may prepare an item that is offered to it. Zero stands for 30.
+    - `start_wait` is how many seconds a pool without workers waits for more after the first has come.
 
     Raises Rejected (POOL_DIFFERS) if the pool exists, and a setting that is not zero here differs from the pool's.
     """
+    return await _create_pool(engine, pool, shards, _pool_settings(delay, rejoin, prepare_timeout, start_wait))
+
+
+async def _create_pool(engine: Engine, pool: str, shards: int, settings: Message) -> bool:
     digits = len(str(checked_count("shards", shards, _limits.SHARDS_MAX, least=0) - 1))
-    created = await _set(engine, "pool/create", {"name": checked_name(pool), "settings": _pool_settings(delay, rejoin)})
+    created = await _set(engine, "pool/create", {"name": checked_name(pool), "settings": settings})
     for first in range(0, shards, SHARDS_PER_TRANSACTION):
         try:
             if first == 0:
@@ -188,9 +204,10 @@ async def _create_missing(engine: Engine, keys: list[str]) -> None:
             return
 
 
-async def update_pool(engine: Engine, pool: str, *, delay: Seconds | None = None, rejoin: Seconds | None = None) -> None:
+async def update_pool(engine: Engine, pool: str, *, delay: Seconds | None = None, rejoin: Seconds | None = None,
+                      prepare_timeout: Seconds | None = None, start_wait: Seconds | None = None) -> None:
     """Changes the settings that are given."""
-    await _set(engine, "pool/update", {"name": checked_name(pool), **_pool_settings(delay, rejoin)})
+    await _set(engine, "pool/update", {"name": checked_name(pool), **_pool_settings(delay, rejoin, prepare_timeout, start_wait)})
 
 
 async def set_item_weights(engine: Engine, pool: str, weights: Mapping[str, int]) -> None:
@@ -223,10 +240,11 @@ async def list_pools(engine: Engine) -> list[PoolDescription]:
 
 
 async def pool_items(engine: Engine, pool: str, *, unsettled: bool = False) -> list[ItemDescription]:
-    """Lists the items by name. With `unsettled`, it lists only those that have no owner or are being recalled."""
+    """Lists the items by name. With `unsettled`, it lists only those that are not served, or are being offered or recalled."""
     items = await _list(engine, "pool/items", {"pool": checked_name(pool), "unsettled": bool(unsettled)}, "items", "item")
     return [ItemDescription(item["item"], item.get("worker"), int_field(item, "token"), item.get("next"), item.get("why"),
-                            seconds_field(item, "for_ms"), int_field(item, "weight") or 1, item.get("error", "")) for item in items]
+                            seconds_field(item, "for_ms"), int_field(item, "weight") or 1, item.get("error", ""), item.get("offered_to"))
+            for item in items]
 
 
 async def move_item(engine: Engine, pool: str, item: str, to: str) -> None:

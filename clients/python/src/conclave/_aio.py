@@ -23,22 +23,25 @@ from ._errors import Error, Lost
 from ._following import Feed
 from ._grant import Grant
 from ._groups import GroupWatch, Registration, View
-from ._handles import AssignedItem, AssignedTask, Guard, check_finished, grant_of
+from ._handles import AssignedItem, AssignedTask, Guard, OfferedItem, check_finished, grant_of
 from ._jobs import JobTask
 from ._jobs_asyncio import JobHandle
 from ._keys import ByKey, Expected, KeyValue, Listing, Transaction, TxnResult, range_of_prefix, read_range
 from ._log import log
 from ._mailbox import call_soon
 from ._new_tasks import NewTask
+from ._offers import PrepareFunctions, check_has_prepare
 from ._options import Arguments, Endpoints, read_options
 from ._outcomes import INTERRUPTED, Outcome, outcome_of, returned_too_late
 from ._periods import PeriodicEnqueuer, PeriodRecord, checked_period_ms
 from ._replies import Reply
 from ._results import ResultWait
+from ._routes import OWNER_WAIT, Lookup, Owner, Routes
 from ._runtime import io_loop, now, submit
 from ._watches import Change, ElectionWatch, KeyWatch
 from ._wire import Key, Seconds, Value, checked_seconds, encode
-from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_workers
+from ._work import StartWork, Work
+from ._workers import PoolWorker, QueueWorker, Worker, drain_workers
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -87,11 +90,29 @@ class Held(Guard):
 class Item(AssignedItem, Held):
     """An item of a pool, with its `name`, `key`, `value` and fencing `token`.
 
-    When it must move, it becomes false, and its function is cancelled half a TTL later.
+    When it must move, it becomes false, and its function is cancelled half a TTL later. `prepared` is what the worker's `prepare` has
+    returned for it, or None if there is no such function.
     """
 
     async def wait_for_change(self, seconds: Seconds | None = None) -> bool:
         return await self._wait(seconds, self._has_new_value) and self._take_new_value()
+
+
+class Offer(OfferedItem):
+    """An item to prepare, with its `name`, `key` and `value`. It is no guard. If the item no longer comes, `prepare` is cancelled."""
+
+    def __init__(self, work: Work) -> None:
+        super().__init__(work)
+        self._held = Held(work.grant)
+
+    def __bool__(self) -> bool:
+        return bool(self._held)
+
+    def check(self) -> None:
+        self._held.check()
+
+    async def wait(self, seconds: Seconds | None = None) -> bool:
+        return await self._held.wait(seconds)
 
 
 class Task(AssignedTask, Held):
@@ -112,6 +133,27 @@ class Membership:
 
     async def update(self, value: Value) -> None:
         await _run(self._registration.update(encode(value)))
+
+
+class Router:
+    """Knows the owners of a pool's items. It is kept current until close(), the end of its `async with` block, or that of its client."""
+
+    def __init__(self, engine: EngineHandle, pool: str) -> None:
+        self._engine = engine  # A handle that is garbage collected closes its client.
+        self._routes = Routes(engine.get(), pool)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def owner(self, item: str | int, *, wait: Seconds = OWNER_WAIT, after: int = 0) -> Owner | None:
+        lookup = Lookup(item, wait, after)
+        return self._routes.find(lookup) or await _run(self._routes.wait(lookup))
+
+    async def close(self) -> None:
+        self._routes.close()
 
 
 class _Entries(Generic[T]):
@@ -242,10 +284,16 @@ class Client:
             loop.call_soon_threadsafe(watch.stop)
 
     async def serve(self, pool: str, function: Callable[[Item], Awaitable[object]], *, capacity: int = 100, name: str | None = None,
-                    address: Value = b"", weight: int = 1, ride_out: bool = False) -> None:
+                    address: Value = b"", weight: int = 1, ride_out: bool = False, prepare: Callable[[Offer], Awaitable[T]] | None = None,
+                    discard: Callable[[T], object] | None = None) -> None:
+        """With asyncio, `discard` may be an async or an ordinary function."""
         with logging_errors(f"serve {pool!r}"):
             await _run_worker(PoolWorker(self._engine.get(), pool, _in_tasks(function, Item), name=name, address=address,
-                                         capacity=capacity, weight=weight, ride_out=ride_out))
+                                         capacity=capacity, weight=weight, ride_out=ride_out, functions=_preparing(prepare, discard)))
+
+    def route(self, pool: str) -> Router:
+        """With asyncio, this needs no `await`."""
+        return Router(self._engine, pool)
 
     async def work(self, queues: str | Sequence[str], function: Callable[[Task], Awaitable[object]], *, at_once: int = 1,
                    name: str | None = None, ride_out: bool = False, run_max: Seconds | None = None) -> None:
@@ -513,6 +561,20 @@ def _in_tasks(function: Callable[[T], Awaitable[object]], wrap: Callable[[Work],
         return outcome
 
     return start
+
+
+def _preparing(prepare: Callable[[Offer], Awaitable[T]] | None, discard: Callable[[Any], Any] | None) -> PrepareFunctions | None:
+    check_has_prepare(prepare, discard)
+    if prepare is None:
+        return None
+    if not callable(prepare):
+        raise TypeError(f"expected an async function, not {prepare!r}")
+
+    async def call(offer: Offer) -> None:
+        result = prepare(offer)
+        offer._keep(await result if inspect.isawaitable(result) else result)
+
+    return PrepareFunctions(_in_tasks(call, Offer), None if discard is None else _in_tasks(discard, lambda work: work.prepared))
 
 
 async def _call(function: Callable[[T], Awaitable[object]], argument: T, grant: Grant) -> None:

@@ -43,7 +43,7 @@ class DeadlockWatch:
         self._since = 0.0
 
     def observe(self, wait: object, slot: Slot, queue: str, task: Message | None) -> None:
-        """Takes the awaited task's description, or None if that is unknown or the wait is over. Raises Rejected to end this wait."""
+        """Takes the awaited task's description, or None if that is unknown or the wait is over. Raises to end this wait."""
         state = None if task is None else task.get("state", "WAITING")
         is_here = task is not None and state == "RUNNING" and int_field(task, "session") == slot.session
         if task is None or not (state == "WAITING" or is_here):
@@ -52,6 +52,10 @@ class DeadlockWatch:
             if not self._stuck.get(slot):
                 self._stuck.pop(slot, None)
             return
+        # Nothing else interrupts a thread, so one whose task was cancelled would keep the slot that the awaited task needs.
+        if (ending := slot.grant.reason_to_cancel()) and ending.reason != "WANTED":
+            slot.grant.tell(ending)
+            raise ending
         if slot not in self._stuck:
             self._since = now()
         self._stuck.setdefault(slot, set()).add(wait)

@@ -6,14 +6,14 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 
 from . import _reasons
-from ._administration import QueueSettings, _pool_settings, _set, _wire_settings, create_pool, create_queue
+from ._administration import QueueSettings, _create_pool, _set, _wire_settings, create_queue
 from ._engine import Engine, Retries
 from ._errors import Error, Rejected
 from ._log import log
 from ._runtime import spawn
 from ._service_run import Run, subject
 from ._session import Session
-from ._wire import Message, Seconds
+from ._wire import Message
 
 # A copy of the previous release may start after this one, so a declaration is repeated at this interval of seconds.
 REPEAT_INTERVAL = 5.0
@@ -102,13 +102,13 @@ async def declare_queue(run: Run, queue: str, settings: QueueSettings) -> None:
     spawn(run.unless_stopped(declarer.repeat()))
 
 
-async def declare_pool(run: Run, pool: str, shards: int, delay: Seconds | None, rejoin: Seconds | None) -> None:
+async def declare_pool(run: Run, pool: str, shards: int, settings: Message) -> None:
     engine, what = run.declarer._engine.get(), subject("pool", pool)
     declarer = Declarer(engine, engine.session)
-    if await declarer.declare("pool", pool, _pool_settings(delay, rejoin)):
-        delay = rejoin = None  # Only the shards are left to create.
+    if await declarer.declare("pool", pool, settings):
+        settings = {}  # Only the shards are left to create.
     spawn(run.unless_stopped(declarer.repeat()))
-    if objection := await _declare(engine, what, lambda: create_pool(engine, pool, shards=shards, delay=delay or 0, rejoin=rejoin or 0)):
+    if objection := await _declare(engine, what, lambda: _create_pool(engine, pool, shards, settings)):
         log.warning("Conclave: the service uses the pool %r as it is: %s", pool, objection)
 
 

@@ -11,6 +11,7 @@ from typing import ClassVar, Protocol
 from . import _reasons
 from ._cluster import Cluster
 from ._errors import Error, Rejected, closed_error
+from ._item_record import ItemRecord
 from ._log import log
 from ._options import Options
 from ._runtime import io_loop, now, spawn, submit
@@ -45,6 +46,8 @@ class Engine:
         self.activities: set[Activity] = set()
         # A service learns here that the cluster has accepted a worker or candidate. The arguments are as in ("queue", "emails").
         self.on_registered: Callable[[str, str], None] = lambda _kind, _name: None
+        # A service learns here how the items of its pools fare.
+        self.item_records: dict[str, ItemRecord] = {}
         self.turns = Turns()
         # A session can have one claim on a name. Everything uses session zero, except for further holders of one lock.
         self.sessions: dict[int, Session] = {}

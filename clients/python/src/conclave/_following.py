@@ -70,12 +70,15 @@ class Follower(abc.ABC):
         self._failover.close()
         self._engine.remove(self)
 
-    async def _wait_until(self, condition: Callable[[], object]) -> bool:
-        """Returns false once it is stopped or the client is closed. Raises the error that has ended the stream."""
+    def _start(self) -> None:
         if self._task is None and not self._is_stopped:
             self._engine.add(self)
             self._task = spawn(self._follow())
             self._task.add_done_callback(self._on_end)
+
+    async def _wait_until(self, condition: Callable[[], object]) -> bool:
+        """Returns false once it is stopped or the client is closed. Raises the error that has ended the stream."""
+        self._start()
         while self._task and not self._is_stopped and not self._engine.is_inherited:
             if condition():
                 return True

@@ -35,6 +35,7 @@ class Grant:
         self.was_told_to_stop = False
         # Whether the application's function is called. begin() and prevent_begin() race, and the first entry counts.
         self._may_begin: list[bool] = []
+        self.has_begun = False
         # Each of these returns whether a thread still runs that asyncio work was awaiting when it was stopped.
         self.threads: list[Callable[[], bool]] = []
         # A task's key, and whether the application is completing the task by deleting that key itself.
@@ -85,6 +86,7 @@ class Grant:
             self.lose("NOT_BEGUN", "it was given back")
         if too_late := self.loss():
             raise too_late
+        self.has_begun = True
 
     def prevent_begin(self) -> bool:
         """Returns True if the function has not been called. It then never will be."""

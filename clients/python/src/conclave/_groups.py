@@ -1,10 +1,11 @@
 """Keeps a membership alive, and follows the members of a group. The coroutines run on the IO thread."""
+import abc
 import asyncio
 import json
 import math
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from ._batches import Server
 from ._engine import Engine, Retries
@@ -16,6 +17,8 @@ from ._replies import Reply, finished
 from ._runtime import now, spawn, submit
 from ._session import Session
 from ._wire import Message, Value, bytes_field, checked_name, encode, int_field
+
+M = TypeVar("M")
 
 
 @dataclass(frozen=True)
@@ -133,23 +136,19 @@ class Registration:
                 await retries.pause(error)
 
 
-class GroupWatch(Follower):
-    """Keeps only the newest view, so a slow reader skips views and never falls behind."""
+class GroupFollower(Follower, Generic[M]):
+    """Keeps the members of a group current."""
 
     def __init__(self, engine: Engine, group: str) -> None:
         super().__init__(engine)
         self._group = checked_name(group)
         self._number = 0
-        self._members: dict[str, Member] = {}
+        self.members: dict[str, M] = {}
         self._parts: list[Message] = []
-        self._last_members: dict[str, Member] | None = None
 
-    async def next_view(self) -> View | None:
-        """Returns None once the client is closed."""
-        if not await self._wait_until(lambda: self._number and self._members != self._last_members):
-            return None
-        self._last_members = dict(self._members)
-        return View(self._number, tuple(self._members[name] for name in sorted(self._members)))
+    @abc.abstractmethod
+    def _member_of(self, member: Message) -> M:
+        """Returns what is kept of a member."""
 
     def _start_over(self) -> bool:
         self._number = 0
@@ -170,10 +169,26 @@ class GroupWatch(Follower):
 
     def _apply(self, parts: list[Message]) -> None:
         if parts[0].get("whole"):
-            self._members = {}
+            self.members = {}
         for part in parts:
             for left in part.get("left", ()):
-                self._members.pop(left["name"], None)
+                self.members.pop(left["name"], None)
             for member in part.get("joined", []) + part.get("changed", []):
-                self._members[member["name"]] = Member(member["name"], bytes_field(member, "value"), int_field(member, "session"))
+                self.members[member["name"]] = self._member_of(member)
         self._number = int_field(parts[-1], "number")
+
+
+class GroupWatch(GroupFollower[Member]):
+    """Keeps only the newest view, so a slow reader skips views and never falls behind."""
+
+    _last_members: dict[str, Member] | None = None
+
+    async def next_view(self) -> View | None:
+        """Returns None once the client is closed."""
+        if not await self._wait_until(lambda: self._number and self.members != self._last_members):
+            return None
+        self._last_members = dict(self.members)
+        return View(self._number, tuple(self.members[name] for name in sorted(self.members)))
+
+    def _member_of(self, member: Message) -> Member:
+        return Member(member["name"], bytes_field(member, "value"), int_field(member, "session"))

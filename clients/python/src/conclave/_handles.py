@@ -2,12 +2,12 @@
 import concurrent.futures
 import json
 from collections.abc import AsyncGenerator, Coroutine, Generator
-from typing import Any
+from typing import Any, cast
 
 from ._grant import Grant
 from ._runtime import now
 from ._wire import Value, as_bytes
-from ._workers import Work
+from ._work import Work
 
 
 class Guard:
@@ -43,7 +43,10 @@ class Assigned(Guard):
 
 
 class AssignedItem(Assigned):
-    _revision_seen = 0
+    def __init__(self, work: Work) -> None:
+        super().__init__(work)
+        self.prepared: Any = work.prepared
+        self._revision_seen = 0
 
     def _has_new_value(self) -> bool:
         new = self._grant.new_value
@@ -55,6 +58,26 @@ class AssignedItem(Assigned):
             return False
         self.value, self._revision_seen = new
         return True
+
+
+class OfferedItem:
+    """It is no Guard, because the worker does not own the item yet."""
+
+    def __init__(self, work: Work) -> None:
+        self.name, self.key, self.value = work.grant.name, work.key, work.value
+        self._values = cast(list[object], work.prepared)
+
+    def json(self) -> Any:
+        """Returns the value, decoded from JSON."""
+        return json.loads(self.value)
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.name!r}>"
+
+    def _keep(self, prepared: object) -> None:
+        if isinstance(prepared, Coroutine):
+            check_finished(prepared)
+        self._values.append(prepared)
 
 
 class AssignedTask(Assigned):

@@ -7,7 +7,8 @@ from ._administration import QueueSettings
 from ._declarations import Declarer
 from ._engine import Engine
 from ._runtime import spawn
-from ._workers import QueueWorker, StartWork
+from ._work import StartWork
+from ._workers import QueueWorker
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from ._headers import checked_headers
 from ._runtime import now
 from ._session_core import SessionCore
 from ._wire import Message, Value, as_bytes
-from ._workers import Work
+from ._work import Work
 
 T = TypeVar("T", bound=AssignedTask)
 # The keys are jobs or the names of queues.

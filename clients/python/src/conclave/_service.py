@@ -14,14 +14,16 @@ from dataclasses import dataclass
 from typing import Any, TypeVar, Unpack
 
 from . import _aio, _limits, _threads
-from ._administration import HasQueue, QueueSettings, _wire_settings, queue_of
+from ._administration import HasQueue, QueueSettings, _pool_settings, _wire_settings, queue_of
 from ._declarations import declare_pool, declare_queue, declare_schedule
 from ._errors import NotApplied, Rejected
 from ._handles import Guard
+from ._item_record import ItemRecord
 from ._job_worker import JobQueue, JobWorker
 from ._jobs import Definition
 from ._log import log
 from ._new_tasks import NewTask, queue_and_value
+from ._offers import check_has_prepare
 from ._options import Arguments, Endpoints
 from ._replies import Reply, finished
 from ._runtime import now, submit
@@ -80,7 +82,7 @@ def judge_leader(term: Guard, error: BaseException) -> None:
         raise LeaderFailed from None
 
 
-def check_call(function: Function, role: str) -> None:
+def check_call(function: Function, role: str, argument: str = "the task, item or term") -> None:
     """Otherwise the mistake would use up the attempts of all tasks, or show only at a cron line's first run."""
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError(f"{role} is a bare generator, whose body would never run: {function!r}")
@@ -89,7 +91,7 @@ def check_call(function: Function, role: str) -> None:
     except ValueError:
         pass  # Some built-in functions have no signature.
     except TypeError as error:
-        raise TypeError(f"{role} must take the task, item or term as its one argument: {error}") from None
+        raise TypeError(f"{role} must take {argument} as its one argument: {error}") from None
 
 
 def _schedule_part(name: str, expression: str, queue: str, value: Value | None, time_zone: str | datetime.tzinfo | None,
@@ -146,6 +148,10 @@ class BaseService(abc.ABC):
         """Checks the function's kind, and puts the hook around it."""
 
     @abc.abstractmethod
+    def _counted(self, function: Function, what: str) -> Function:
+        """Makes the calls of a pool's prepare() or discard() count as the service's work. The hook is not put around them."""
+
+    @abc.abstractmethod
     def _job_handler(self) -> Function:
         """Returns the function that runs a task of any job."""
 
@@ -164,9 +170,12 @@ class BaseService(abc.ABC):
 
     @property
     def is_ready(self) -> bool:
-        """This is true once all parts are declared and registered, until the service stops or fails. An outage does not take it back."""
+        """This is true once all parts are declared and registered, until the service stops or fails. An outage does not take it back.
+
+        It is false while a pool's worker has failed three different items, or all of fewer shards, and none has yet lasted 10 seconds.
+        """
         run = self._run
-        return run is not None and not run.is_stopping and not run.unregistered
+        return run is not None and not run.is_stopping and not run.awaited()
 
     @property
     def error(self) -> BaseException | None:
@@ -199,21 +208,34 @@ class BaseService(abc.ABC):
         return self._decorator(subject("queue", queues[0]), queues, part)
 
     def serve(self, pool: str, *, shards: int = 0, delay: Seconds | None = None, rejoin: Seconds | None = None, capacity: int | None = None,
-              name: str | None = None, address: Value = b"", weight: int = 1, ride_out: bool = False) -> Callable[[F], F]:
+              name: str | None = None, address: Value = b"", weight: int = 1, ride_out: bool = False,
+              prepare: Function | None = None, discard: Function | None = None, prepare_timeout: Seconds | None = None,
+              start_wait: Seconds | None = None) -> Callable[[F], F]:
         """Decorates the function for a pool's items. The options are those of Client.create_pool() and Client.serve().
 
         By default, the capacity lets one copy serve all shards, up to 4,000.
         """
+        what = subject("pool", checked_name(pool))
+        check_has_prepare(prepare, discard)
+        if prepare is not None:
+            self._check_kind(prepare)
+            check_call(prepare, f"prepare for {what}", "the offer")
+            prepare = self._counted(prepare, what)
+        if discard is not None:
+            check_call(discard, f"discard for {what}", "the prepared value")
+            discard = self._counted(discard, what)
+
         async def part(function: Function, run: Run) -> None:
-            if await run.unless_stopped(declare_pool(run, pool, shards, delay, rejoin)):
+            if await run.unless_stopped(declare_pool(run, pool, shards, _pool_settings(delay, rejoin, prepare_timeout, start_wait))):
+                run.item_records[pool] = ItemRecord(pool, shards)
                 room = min(max(shards, DEFAULT_CAPACITY), _limits.ITEMS_PER_WORKER_MAX) if capacity is None else capacity
                 if 0 < room < shards:
                     log.warning("Conclave: the %d shards of %r need %d copies with a capacity of %d", shards, pool,
                                 math.ceil(shards / room), room)
                 await run.call(lambda: run.workers.serve(pool, function, capacity=room, name=name, address=address, weight=weight,
-                                                         ride_out=ride_out))
+                                                         ride_out=ride_out, prepare=prepare, discard=discard))
 
-        return self._decorator(subject("pool", checked_name(pool)), [pool], part)
+        return self._decorator(what, [pool], part)
 
     def lead(self, election: str, *, value: Value = b"", priority: int = 0, ride_out: bool = False) -> Callable[[F], F]:
         """Decorates the function for each term. If it raises, the service logs that, resigns, pauses and campaigns again."""
@@ -333,7 +355,7 @@ class BaseService(abc.ABC):
             if run and run.is_stopping:
                 raise run.error or Rejected("CLIENT_CLOSED", "the service has stopped")
             if now() >= deadline:
-                awaited = ", ".join(sorted(run.unregistered.copy())) if run else "its start"
+                awaited = ", ".join(run.awaited()) if run else "its start"
                 raise NotApplied("TIMED_OUT", f"the service is not ready, and waits for {awaited}")
             yield READY_INTERVAL
 

@@ -92,6 +92,14 @@ class Service(BaseService):
         if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function), type(function).__call__))):
             raise TypeError(f"expected an async function, not {function!r}; conclave.Service takes ordinary functions")
 
+    def _counted(self, function: Function, what: str) -> Function:
+        async def call(argument: object) -> object:
+            with self._at_work(what):
+                result = function(argument)
+                return await result if inspect.isawaitable(result) else result
+
+        return call
+
     def _wrap(self, function: Function, what: str, is_leader: bool) -> Function:
         self._check_kind(function)
 

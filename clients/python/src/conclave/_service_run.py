@@ -10,12 +10,16 @@ from typing import Any
 
 from . import _aio, _threads
 from ._errors import Unknown
+from ._item_record import ItemRecord
 from ._log import log
 from ._runtime import call_on_io_thread, spawn
 from ._signals import end_process
+from ._workers import stop_waiting_for_next_owners
 
 # Tasks may finish during this share of the grace. Then they are told to stop, and have the rest of it for that.
 DRAIN_SHARE = 0.8
+# A worker that prepares serves its items during this share of the grace, while their next owners prepare them.
+HANDOVER_SHARE = 0.5
 
 Part = Callable[["Run"], Coroutine[Any, Any, None]]
 
@@ -42,6 +46,7 @@ class Run:
             client._engine = client._engine.pinned()
         # The subjects whose worker or candidate the cluster has yet to accept. Each asks only after its declarations.
         self.unregistered = set(registrations)
+        self.item_records: dict[str, ItemRecord] = {}  # by pool
         # Makes a long call of `workers` or `leaders`, on a new thread or on the application's event loop.
         self.call = call
         self.error: BaseException | None = None
@@ -50,6 +55,10 @@ class Run:
         self.ended = asyncio.Event()
         self._grace, self._keep, self._owns_process = grace, keep, owns_process
         self._stop_requested = asyncio.Event()
+
+    def awaited(self) -> list[str]:
+        """Returns what keeps the service from being ready. Any thread may call this."""
+        return [*sorted(self.unregistered.copy()), *filter(None, (record.awaited for record in self.item_records.copy().values()))]
 
     def request_stop(self) -> None:
         """Any thread and a signal handler may call this."""
@@ -72,6 +81,7 @@ class Run:
             for client in (self.workers, self.leaders, self.declarer):
                 # A method of the run would keep its clients from being garbage collected.
                 client._engine.get().on_registered = functools.partial(_on_registered, self.unregistered)
+            self.workers._engine.get().item_records = self.item_records
             log.info("Conclave: the service starts, with %s", ", ".join(parts))
             running = {spawn(self._run_part(what, part)): what for what, part in parts.items()}
             await self._stop_requested.wait()
@@ -95,7 +105,9 @@ class Run:
         engines = [client._engine.get() for client in (self.workers, self.leaders, self.declarer)]
         self.workers.drain(keep=self._keep)
         spawn(self.leaders._engine.get().close())
+        handover = loop.call_later(self._grace * HANDOVER_SHARE, stop_waiting_for_next_owners, self.workers._engine.get())
         await asyncio.wait(running, timeout=self._grace * DRAIN_SHARE)
+        handover.cancel()
         closing = [spawn(engine.close_and_wait_for_work()) for engine in engines]
         await asyncio.wait([*running, *closing], timeout=deadline - loop.time())
         for engine in engines:

@@ -120,6 +120,15 @@ class Service(BaseService):
         if not callable(function) or inspect.iscoroutinefunction(function):
             raise TypeError(f"expected an ordinary function, not {function!r}; conclave.aio.Service takes async functions")
 
+    def _counted(self, function: Function, what: str) -> Function:
+        self._check_kind(function)
+
+        def call(argument: object) -> object:
+            with self._at_work(what):
+                return function(argument)
+
+        return call
+
     def _wrap(self, function: Function, what: str, is_leader: bool) -> Function:
         self._check_kind(function)
 

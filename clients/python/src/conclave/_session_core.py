@@ -166,7 +166,7 @@ class SessionCore:
             items = response["items"]
             if not items.get("whole"):
                 self.operations.on_new_assignments()
-            for part in ("yours", "wanted"):
+            for part in ("yours", "wanted", "offered"):
                 items[part] = self._partial_items.get(part, []) + items.get(part, [])
             self._partial_items = items if items.get("more") else {}
             if not self._partial_items and not self.has_ended:

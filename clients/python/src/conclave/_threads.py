@@ -26,21 +26,24 @@ from ._following import Feed
 from ._forks import exit_child
 from ._grant import Grant
 from ._groups import GroupWatch, Registration, View
-from ._handles import AssignedItem, AssignedTask, Guard, check_finished, grant_of
+from ._handles import AssignedItem, AssignedTask, Guard, OfferedItem, check_finished, grant_of
 from ._jobs import JobTask
 from ._jobs_threads import JobHandle
 from ._keys import ByKey, Expected, KeyValue, Listing, Transaction, TxnResult, range_of_prefix, read_range
 from ._new_tasks import NewTask
+from ._offers import PrepareFunctions, check_has_prepare
 from ._options import Arguments, Endpoints, read_options
 from ._outcomes import Outcome, outcome_of
 from ._periods import PeriodicEnqueuer, PeriodRecord, checked_period_ms
 from ._replies import Reply
 from ._results import ResultWait
+from ._routes import OWNER_WAIT, Lookup, Owner, Routes
 from ._runtime import io_loop, is_io_thread, now, submit
 from ._watches import Change, ElectionWatch, KeyWatch
 from ._wire import Key, Seconds, Value, checked_seconds, encode
+from ._work import StartWork, Work
 from ._worker_threads import WorkerThreads
-from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_workers
+from ._workers import PoolWorker, QueueWorker, Worker, drain_workers
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -85,7 +88,10 @@ class Held(Guard):
 
 
 class Item(AssignedItem, Held):
-    """An item of a pool, with its `name`, `key`, `value` and fencing `token`. It becomes false when it must move or is lost."""
+    """An item of a pool, with its `name`, `key`, `value` and fencing `token`. It becomes false when it must move or is lost.
+
+    `prepared` is what the worker's `prepare` has returned for it, or None if there is no such function.
+    """
 
     def wait_for_change(self, seconds: Seconds | None = None) -> bool:
         """Waits until the item's key is written again, and returns True. `value` then has the new value.
@@ -94,6 +100,25 @@ class Item(AssignedItem, Held):
         """
         seconds = math.inf if seconds is None else checked_seconds("the time to wait", seconds)
         return self._wait(seconds, self._has_new_value) is None and self._take_new_value()
+
+
+class Offer(OfferedItem):
+    """An item to prepare, with its `name`, `key` and `value`. It is no guard, and becomes false when the item no longer comes."""
+
+    def __init__(self, work: Work) -> None:
+        super().__init__(work)
+        self._held = Held(work.grant)
+
+    def __bool__(self) -> bool:
+        return bool(self._held)
+
+    def check(self) -> None:
+        """Raises Lost if preparing must stop."""
+        self._held.check()
+
+    def wait(self, seconds: Seconds | None = None) -> bool:
+        """Sleeps for `seconds` and returns True, or returns False as soon as preparing must stop. By default it waits until then."""
+        return self._held.wait(seconds)
 
 
 class Task(AssignedTask, Held):
@@ -115,6 +140,33 @@ class Membership:
     def update(self, value: Value) -> None:
         """Changes the member's value, which the group's watchers then see."""
         _run(self._registration.update(encode(value)))
+
+
+class Router:
+    """Knows the owners of a pool's items. It is kept current until close(), the end of its `with` block, or that of its client."""
+
+    def __init__(self, engine: EngineHandle, pool: str) -> None:
+        self._engine = engine  # A handle that is garbage collected closes its client.
+        self._routes = Routes(engine.get(), pool)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def owner(self, item: str | int, *, wait: Seconds = OWNER_WAIT, after: int = 0) -> Owner | None:
+        """Returns the owner of the item with this name or of the shard with this number, or None if there is none for `wait` seconds.
+
+        `after` is the token of an owner that has refused a request, so that only a newer one counts. The first call also waits for the
+        router to load, and raises NotApplied after the client's timeout. Raises Rejected if the client may not watch the pool.
+        """
+        lookup = Lookup(item, wait, after)
+        return self._routes.find(lookup) or _run(self._routes.wait(lookup))
+
+    def close(self) -> None:
+        """Ends the router's watches. Calls of owner() then raise Rejected."""
+        self._routes.close()
 
 
 class _Entries(Generic[T]):
@@ -274,7 +326,8 @@ class Client:
             loop.call_soon_threadsafe(watch.stop)
 
     def serve(self, pool: str, function: Callable[[Item], object], *, capacity: int = 100, name: str | None = None,
-              address: Value = b"", weight: int = 1, ride_out: bool = False) -> None:
+              address: Value = b"", weight: int = 1, ride_out: bool = False, prepare: Callable[[Offer], T] | None = None,
+              discard: Callable[[T], object] | None = None) -> None:
         """Works for a pool: calls `function` for each assigned item, and gives the item back when the function ends.
 
         It runs until drain() or close(). The function gets an Item, and should run until that tells it to stop.
@@ -284,10 +337,16 @@ class Client:
         - `address` is published in the group POOL.workers, so that routers can reach an item's owner.
         - `weight` is this worker's relative share of the load, from 1 to 1,000.
         - `ride_out` pauses the work during an outage instead of ending it: its checks wait until the session is renewed.
+        - `prepare` is called with an Offer before `function`, if possible while the old owner still serves. Its result is `item.prepared`.
+        - `discard` frees a result of `prepare` that `function` never got.
         """
-        with logging_errors(f"serve {pool!r}"), _in_threads(function, Item) as start:
+        with logging_errors(f"serve {pool!r}"), _in_threads(function, Item) as start, _preparing(prepare, discard) as functions:
             _run_worker(PoolWorker(self._engine.get(), pool, start, name=name, address=address,
-                                   capacity=capacity, weight=weight, ride_out=ride_out))
+                                   capacity=capacity, weight=weight, ride_out=ride_out, functions=functions))
+
+    def route(self, pool: str) -> Router:
+        """Returns a Router, which finds the owners of a pool's items. Keep it, because each one watches the whole pool."""
+        return Router(self._engine, pool)
 
     def work(self, queues: str | Sequence[str], function: Callable[[Task], object], *, at_once: int = 1,
              name: str | None = None, ride_out: bool = False, run_max: Seconds | None = None) -> None:
@@ -571,6 +630,18 @@ def _in_threads(function: Callable[[T], object], wrap: Callable[[Work], T]) -> I
 
     with contextlib.closing(WorkerThreads(run)) as threads:
         yield threads.start
+
+
+@contextlib.contextmanager
+def _preparing(prepare: Callable[[Offer], T] | None, discard: Callable[[Any], object] | None) -> Iterator[PrepareFunctions | None]:
+    check_has_prepare(prepare, discard)
+    if prepare is None:
+        yield None
+        return
+    _check_function(prepare)
+    with (_in_threads(lambda offer: offer._keep(prepare(offer)), Offer) as start_prepare,
+          contextlib.nullcontext() if discard is None else _in_threads(discard, lambda work: work.prepared) as start_discard):
+        yield PrepareFunctions(start_prepare, start_discard)
 
 
 def _check_function(function: object) -> None:

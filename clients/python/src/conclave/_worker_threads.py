@@ -11,7 +11,7 @@ from queue import SimpleQueue
 from ._outcomes import Outcome
 from ._replies import Reply
 from ._runtime import run_in_thread
-from ._workers import Work
+from ._work import Work
 
 _Inbox = SimpleQueue[tuple[Work, Reply[Outcome]] | None]
 

@@ -24,14 +24,15 @@ from ._errors import Error, NotApplied, Rejected
 from ._failures import report_of
 from ._grant import Grant
 from ._headers import headers_field
+from ._item_record import LASTING_TIME
 from ._keys import Transaction
 from ._log import log
+from ._offers import Preparation, PrepareFunctions, Preparer
 from ._operation import Ended, Operation, Stage
 from ._operations import RETRY_DELAY, ItemsUpdated
 from ._outcomes import INTERRUPTED, Outcome, outcome_of
 from ._periods import PeriodicEnqueuer
 from ._prefetch import Prefetcher
-from ._replies import Reply
 from ._runtime import NoThread, Patience, io_loop, now, recoverables, spawn
 from ._session import Session
 from ._starvation import StarvationWatch
@@ -47,29 +48,10 @@ from ._wire import (
     encode,
     int_field,
 )
+from ._work import StartWork, Work
 
 # A function that has exceeded its time limit gets this many seconds to end. Then the worker goes on without it.
 RUN_MAX_GRACE = 1.0
-
-
-@dataclass(frozen=True)
-class Work:
-    """What the application's function is given."""
-
-    grant: Grant
-    source: str
-    value: bytes
-    failed_attempts: int
-    headers: dict[str, str]
-    slot: Slot | None = None
-
-    @property
-    def key(self) -> str:
-        return f"{self.source}/{self.grant.name}"
-
-
-# Starts the application's function, on a thread or on the application's event loop.
-StartWork = Callable[[Work], Reply[Outcome]]
 
 
 @dataclass(eq=False)
@@ -82,6 +64,7 @@ class Job:
     grant: Grant | None = None  # This is set once the work starts.
     is_called_off: bool = False
     new_value: tuple[bytes, int] | None = None  # see Grant
+    preparation: Preparation | None = None
 
     @property
     def key(self) -> str:
@@ -94,6 +77,8 @@ class Job:
     def call_off(self, reason: str, message: str, is_lost: bool = False) -> None:
         self.is_called_off = True
         if self.grant is None:
+            if self.preparation:
+                self.preparation.end()
             self.session.wake()
         elif is_lost:
             self.grant.lose(reason, message)
@@ -141,6 +126,17 @@ class Worker(abc.ABC):
         """Returns False if the job must go back instead."""
         return await self._slots.acquire()
 
+    def _on_offers(self, session: Session, items: Message, assigned: list[Job]) -> None:
+        """Handles the offers in a message, after the jobs that it has assigned were made and before they start."""
+        return
+
+    async def _prepare(self, job: Job, is_too_late: Callable[[], bool]) -> tuple[str, Message] | None:
+        """Returns the operation that ends the job, if preparing it has failed."""
+        return None
+
+    async def _wait_for_preparations(self) -> None:
+        return
+
     def _time_limit_of(self, job: Job) -> float:
         """The worker goes on without a job's threads after this many seconds from its start."""
         return math.inf
@@ -170,6 +166,7 @@ class Worker(abc.ABC):
                 await asyncio.wait(self._latest_runs.values())
             for session in *self._left_open, self._session:
                 await session.close()
+        await self._wait_for_preparations()
         self._engine.remove(self)
         if error:
             raise error
@@ -206,6 +203,7 @@ class Worker(abc.ABC):
         for assignment, item in changes.assigned.items():
             job = self._jobs[assignment] = Job(session, assignment, item)
             self._latest_runs[job.key] = spawn(self._run_job(job, self._latest_runs.get(job.key), assignments))
+        self._on_offers(session, update.items, [self._jobs[assignment] for assignment in changes.assigned])
         for assignment in self._jobs.keys() & changes.lost:
             self._jobs[assignment].call_off("NOT_OWNER", "this worker no longer owns it", is_lost=True)
         for assignment in self._jobs.keys() & changes.wanted:
@@ -239,6 +237,8 @@ class Worker(abc.ABC):
                     report = await self._work_on(job)
                 finally:
                     self._slots.release()
+                    if job.preparation:
+                        job.preparation.end(was_used=job.grant is not None and job.grant.has_begun)
             else:
                 report = self._give_back(job)
             await job.session.patience.wait_for(send(*report))
@@ -257,7 +257,9 @@ class Worker(abc.ABC):
         def is_too_late() -> bool:
             return job.is_called_off or self._is_draining or session.core.has_ended
 
-        value = await self._value_of(job, job.item)
+        if failure := await self._prepare(job, is_too_late):
+            return failure
+        value = await self._value_of(job.id.source, job.item)
         await session.wait_until(lambda: session.may_work() or is_too_late())
         if value is None or is_too_late():
             return self._give_back(job)
@@ -265,7 +267,8 @@ class Worker(abc.ABC):
         grant.new_value = job.new_value
         give_up_at = now() + self._time_limit_of(job)
         slot = Slot(self._deadlocks, grant, job.id.source, session.core.id) if self._deadlocks else None
-        started = self._start_work(Work(grant, job.id.source, value, int_field(job.item, "attempts"), headers_field(job.item), slot))
+        started = self._start_work(Work(grant, job.id.source, value, int_field(job.item, "attempts"), headers_field(job.item), slot,
+                                        job.preparation.values[0] if job.preparation else None))
         try:
             outcome = await self._outcome_of(job, grant, started.on_this_loop())
         finally:
@@ -289,11 +292,11 @@ class Worker(abc.ABC):
         # Any other error means that the function could not be judged.
         return result.result() if error is None else outcome_of(job.key, grant, error)
 
-    async def _value_of(self, job: Job, item: Message) -> bytes | None:
+    async def _value_of(self, source: str, item: Message) -> bytes | None:
         if not item.get("large"):
             return bytes_field(item, "value")
         try:
-            found = (await Transaction(get=job.key).commit(self._engine)).read[0]
+            found = (await Transaction(get=f"{source}/{item['item']}").commit(self._engine)).read[0]
         except Error as error:
             await self._retries.pause(error)
             return None
@@ -302,7 +305,7 @@ class Worker(abc.ABC):
 
 class PoolWorker(Worker):
     def __init__(self, engine: Engine, pool: str, start_work: StartWork, *, name: str | None, address: Value, capacity: int,
-                 weight: int, ride_out: bool) -> None:
+                 weight: int, ride_out: bool, functions: PrepareFunctions | None) -> None:
         super().__init__(engine, f"serve {pool!r}", start_work, name,
                          checked_count("capacity", capacity, _limits.ITEMS_PER_WORKER_MAX), ride_out)
         self._serve: Message = {"pool": checked_name(pool), "worker": self._name, "address": encode(address), "capacity": capacity,
@@ -310,6 +313,10 @@ class PoolWorker(Worker):
         self._has_served = False
         self._has_own_name = name is not None
         self._claim: Operation | None = None
+        self._record = engine.item_records.get(pool)
+        self._preparer = functions and Preparer(engine, pool, functions, functools.partial(self._value_of, pool), self._on_failed)
+        if functions:
+            self._serve["prepares"] = True
 
     async def _register(self, session: Session) -> None:
         pool = self._serve["pool"]
@@ -317,6 +324,8 @@ class PoolWorker(Worker):
         claim = self._claim = session.operations.claim("serve", {**self._serve, "if_free": self._has_served},
                                                        (f"{pool}.workers", self._name))
         ended = await session.start(claim)
+        if self._preparer and session.core.has_ended:
+            self._preparer.withdraw_all()
         if ended.reason == "NO_POOL":
             raise Rejected("NO_POOL", f"the pool {pool!r} does not exist or is being deleted; "
                                       "create_pool() or `conclave pool create` makes one")
@@ -326,11 +335,61 @@ class PoolWorker(Worker):
         self._engine.on_registered("pool", pool)
         self._retries.on_success()
         await session.wait_until(lambda: claim.stage is not Stage.HELD)
+        if self._preparer:
+            self._preparer.withdraw_all()
         log.warning("Conclave: the pool %r has lost its worker %r, which serves again once the name is free", pool, self._name)
 
     def drain(self, keep_ms: int = 0) -> None:
         # No successor would ever come under a name that was made up.
         super().drain(keep_ms if self._has_own_name else 0)
+        if self._preparer:
+            self._preparer.withdraw_all()
+
+    def stop_waiting_for_next_owners(self) -> None:
+        if self._preparer:
+            for job in self._jobs.values():
+                if not job.is_called_off:
+                    job.call_off("WANTED", "the worker is ending, and cannot wait any longer for the next owner")
+
+    def _on_offers(self, session: Session, items: Message, assigned: list[Job]) -> None:
+        if self._preparer and not self._is_draining and not session.core.has_ended:
+            for job in assigned:
+                job.preparation = self._preparer.take(job.id.name)
+            self._preparer.apply(items)
+
+    async def _prepare(self, job: Job, is_too_late: Callable[[], bool]) -> tuple[str, Message] | None:
+        async def wait_for(preparation: Preparation) -> None:
+            too_late = spawn(job.session.wait_until(is_too_late))
+            await asyncio.wait([preparation.task, too_late], return_when=asyncio.FIRST_COMPLETED)
+            too_late.cancel()
+
+        if job.preparation:
+            await wait_for(job.preparation)
+        if not self._preparer or is_too_late() or (job.preparation and job.preparation.values):
+            return None
+        job.preparation = Preparation(self._preparer, job.item)
+        await wait_for(job.preparation)
+        if is_too_late() or job.preparation.values:
+            return None
+        kind, body = self._give_back(job)
+        return kind, {**body, "error": job.preparation.error}
+
+    async def _wait_for_preparations(self) -> None:
+        if self._preparer:
+            await self._preparer.wait_for_functions()
+
+    async def _outcome_of(self, job: Job, grant: Grant, result: asyncio.Future[Outcome]) -> Outcome:
+        while self._record and not result.done():
+            await asyncio.wait([result], timeout=LASTING_TIME)
+            # A blocked event loop can keep the function from beginning.
+            if grant.has_begun and not result.done():
+                self._record.on_lasted()
+                break
+        return await super()._outcome_of(job, grant, result)
+
+    def _on_failed(self, item: str, error: str) -> None:
+        if self._record:
+            self._record.on_failed(item, error)
 
     async def _unregister(self, session: Session) -> None:
         if self._keep_ms and self._claim:
@@ -349,6 +408,8 @@ class PoolWorker(Worker):
     def _report_of(self, job: Job, outcome: Outcome) -> tuple[str, Message]:
         if outcome.failure is None and not job.is_called_off:
             log.warning("Conclave: the function for %r returned while it still owned the item, so the item is given back", job.key)
+        if not job.is_called_off:
+            self._on_failed(job.id.name, outcome.failure["error"] if outcome.failure else "its function returned without being asked to")
         kind, body = self._give_back(job)
         if outcome.failure is None or job.is_called_off:
             return kind, body
@@ -365,7 +426,7 @@ class PoolWorker(Worker):
 
     async def _pass_on_value(self, job: Job, item: Message) -> None:
         while job.item is item and job.id in self._jobs and not job.is_called_off:
-            value = await self._value_of(job, item)
+            value = await self._value_of(job.id.source, item)
             if value is None:
                 await asyncio.sleep(RETRY_DELAY)
             elif job.item is item:
@@ -483,6 +544,12 @@ def drain_workers(engine: Engine, keep: Seconds) -> None:
 
     keep_ms = checked_milliseconds("keep", keep, _limits.POOL_REJOIN_MAX)
     io_loop().call_soon_threadsafe(drain)
+
+
+def stop_waiting_for_next_owners(engine: Engine) -> None:
+    for activity in list(engine.activities):
+        if isinstance(activity, PoolWorker):
+            activity.stop_waiting_for_next_owners()
 
 
 def _name_of_this_process() -> str:

@@ -16,7 +16,7 @@ from ._administration import (
     WorkerDescription,
     WorkerTrouble,
 )
-from ._aio import Client, Held, Item, Membership, Task, connect, to_thread
+from ._aio import Client, Held, Item, Membership, Offer, Router, Task, connect, to_thread
 from ._awaited import AwaitedTask
 from ._claims import Leader
 from ._enqueue import Enqueued
@@ -28,15 +28,16 @@ from ._jobs import JobOptions, JobTask
 from ._jobs_asyncio import Job, JobHandle, current_task
 from ._keys import KeyValue, Listing, TxnResult
 from ._new_tasks import NewTask
+from ._routes import Owner
 from ._schedules import ScheduleDescription
 from ._service_asyncio import Service
 from ._watches import Change
 
 __all__ = ["AwaitedState", "AwaitedTask", "Change", "Client", "DoNotRetry", "Enqueued", "Error", "Guard", "Held", "Item", "ItemDescription",
            "Job", "JobHandle", "JobOptions", "JobTask", "KeyValue", "Leader", "Listing", "Lost", "Member", "Membership", "NewTask",
-           "NotAcquired", "NotApplied", "PoolDescription", "Postpone", "Purged", "QueueDescription", "QueueSettings", "Rejected", "Retried",
-           "RetryAfter", "ScheduleDescription", "Service", "StoredSettings", "Task", "TaskDead", "TaskDescription", "TxnResult", "Unknown",
-           "View", "WorkerDescription", "WorkerTrouble", "connect", "current_task", "to_thread"]
+           "NotAcquired", "NotApplied", "Offer", "Owner", "PoolDescription", "Postpone", "Purged", "QueueDescription", "QueueSettings",
+           "Rejected", "Retried", "RetryAfter", "Router", "ScheduleDescription", "Service", "StoredSettings", "Task", "TaskDead",
+           "TaskDescription", "TxnResult", "Unknown", "View", "WorkerDescription", "WorkerTrouble", "connect", "current_task", "to_thread"]
 
 _docstrings.share(_threads, _aio)
 _docstrings.share(_jobs_threads, _jobs_asyncio)

@@ -182,7 +182,24 @@ public final class ConclaveClient implements AutoCloseable {
 
   /** Does the work on a thread for each assigned item. It should run until it is told to stop. The item is given back when it ends. */
   public Worker serve(String pool, PoolOptions options, Work<? super Item, Exception> work) {
-    return new PoolRunner(engine, pool, options, work).start();
+    return startServing(pool, options, null, PoolRunner.withoutPreparing(work));
+  }
+
+  /**
+   * Like {@link #serve(String, PoolOptions, Work)}, but an item is prepared first, if possible while its previous owner still serves it.
+   * A drain then serves each item until its next owner has prepared it.
+   */
+  public <P> Worker serve(String pool, PoolOptions options, Preparer<P> preparer, PreparedWork<? super P> work) {
+    return startServing(pool, options, Objects.requireNonNull(preparer, "preparer"), work);
+  }
+
+  private <P> Worker startServing(String pool, PoolOptions options, Preparer<P> preparer, PreparedWork<? super P> work) {
+    return new PoolRunner<P>(engine, pool, options, new TrackRecord(pool, 0, trouble -> {}), preparer, work).start();
+  }
+
+  /** Begins to follow the owners of a pool's items. Make one router for a pool, and share it. */
+  public Router route(String pool) {
+    return new Router(engine, pool);
   }
 
   /** Does the work on a thread for each task. The task is done if it returns, and is tried again later if it throws. */

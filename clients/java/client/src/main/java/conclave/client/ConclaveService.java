@@ -158,10 +158,22 @@ public final class ConclaveService implements AutoCloseable {
    * the options have a capacity or an executor, one copy can serve all shards of {@link #declarePool}, up to 4,000.
    */
   public ConclaveService serve(String pool, PoolOptions options, Work<? super Item, Exception> work) {
+    return registerPool(pool, options, null, PoolRunner.withoutPreparing(work));
+  }
+
+  /**
+   * Like {@link #serve(String, PoolOptions, Work)}, but an item is prepared first, if possible while its previous owner still serves it.
+   * At a stop, each item is served until its next owner has prepared it, for up to half of the grace.
+   */
+  public <P> ConclaveService serve(String pool, PoolOptions options, Preparer<P> preparer, PreparedWork<? super P> work) {
+    return registerPool(pool, options, Objects.requireNonNull(preparer, "preparer"), work);
+  }
+
+  private <P> ConclaveService registerPool(String pool, PoolOptions options, Preparer<P> preparer, PreparedWork<? super P> work) {
     require(options, work);
     return registerFunction("pool", pool, run -> {
       run.awaitDeclaration("pool", pool, same -> same.newDeclarer().declarePool(pool, 0, Pools.Settings.none()));
-      run.serve(pool, shardsByPool.getOrDefault(pool, 0), options, run.wrap(pool, work));
+      run.serve(pool, shardsByPool.getOrDefault(pool, 0), options, preparer, work);
     });
   }
 
@@ -218,7 +230,7 @@ public final class ConclaveService implements AutoCloseable {
     return change(() -> shardsByPool.put(pool, shards));
   }
 
-  private static void require(Object options, Work<?, ?> work) {
+  private static void require(Object options, Object work) {
     Objects.requireNonNull(options, "options");
     Objects.requireNonNull(work, "work");
   }
@@ -334,7 +346,8 @@ public final class ConclaveService implements AutoCloseable {
 
   /**
    * Returns true once all parts are declared and registered, until the service stops or fails. It needs no term, item or task, and an
-   * outage does not take it back.
+   * outage does not take it back. It is false while a pool's worker has failed three items, or all shards,
+   * and has never kept one for 10 seconds.
    */
   public boolean isReady() {
     ServiceRun run = latest;
@@ -354,7 +367,8 @@ public final class ConclaveService implements AutoCloseable {
         throw run.failure().orElseGet(() -> new RejectedException("CLIENT_CLOSED", "the service has stopped"));
       }
       if (Clock.now() >= deadline) {
-        throw new NotAppliedException("TIMED_OUT", "the service is not ready after " + Clock.seconds(limit) + " s");
+        String why = Optional.ofNullable(run).flatMap(ServiceRun::trouble).map(trouble -> ": " + trouble).orElse("");
+        throw new NotAppliedException("TIMED_OUT", "the service is not ready after " + Clock.seconds(limit) + " s" + why);
       }
       Threads.sleep(READY_INTERVAL);
     }

@@ -52,9 +52,14 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
   private volatile boolean isClosed;
 
   Follower(Engine engine) {
+    this(engine, engine.monitor.newSignal());
+  }
+
+  /** The signal wakes after each message, and at the end. */
+  Follower(Engine engine, Monitor.Signal changed) {
     this.engine = engine;
     failover = engine.cluster.newFailover();
-    changed = engine.monitor.newSignal();
+    this.changed = changed;
   }
 
   /** Resumes on the next server, with ask(), listen() or watch(). */
@@ -114,7 +119,22 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
     if (!condition.getAsBoolean()) {
       stop();
       engine.checkOpen();
-      throw failure != null ? failure : new NotAppliedException(failover.reason(), failover.trouble());
+      throw failure != null ? failure : trouble();
+    }
+  }
+
+  /** Says why no server has answered. */
+  final NotAppliedException trouble() {
+    return new NotAppliedException(failover.reason(), failover.trouble());
+  }
+
+  /** Throws once it has failed or is closed. */
+  final void checkRunning() {
+    if (failure != null) {
+      throw failure;
+    }
+    if (isClosed) {
+      throw new RejectedException("CLIENT_CLOSED", "the watch or its client is closed");
     }
   }
 

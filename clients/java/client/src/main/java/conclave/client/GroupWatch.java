@@ -1,9 +1,7 @@
 package conclave.client;
 
 import conclave.client.runtime.Clock;
-import conclave.client.wire.Message;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -34,70 +32,34 @@ public final class GroupWatch implements AutoCloseable {
     views.stop();
   }
 
-  private static final class Views extends Follower<View> {
+  private static final class Views extends GroupFollower<View> {
     private final Engine engine;
-    private final String group;
     private final Map<String, View.Member> members = new TreeMap<>();
-    private final List<Message> parts = new ArrayList<>();
-    private long number;
     private View lastTaken;
 
     Views(Engine engine, String group) {
-      super(engine);
+      super(engine, group, engine.monitor.newSignal());
       this.engine = engine;
-      this.group = group;
     }
 
     @Override
-    void begin() {
-      parts.clear();
-      listen("/v1/group/watch", Message.of("group", group, "number", number));
-    }
-
-    @Override
-    boolean startOver() {
-      number = 0;
-      return true;
-    }
-
-    @Override
-    void onMessage(Message change) {
-      onServed();
-      parts.add(change);
-      if (change.flag("more")) {
-        return;
+    void onChange(boolean isWhole, long viewNumber) {
+      if (isWhole) {
+        members.clear();
       }
-      // If a full heap cuts this short, the watch begins again with the whole list.
-      number = 0;
-      applyParts();
-      View view = new View(change.number("number"), List.copyOf(members.values()));
+      applyTo(members, member -> new View.Member(member.text("name"), Bytes.in(member, "value"), member.number("session")));
+      View view = new View(viewNumber, List.copyOf(members.values()));
       engine.monitor.run(() -> {
         forgetUnread();
         if (lastTaken == null || !view.members().equals(lastTaken.members())) {
           publish(view, 0);
         }
       });
-      number = change.number("number");
     }
 
     @Override
     void onTaken(View view) {
       lastTaken = view;
-    }
-
-    private void applyParts() {
-      if (parts.get(0).flag("whole")) {
-        members.clear();
-      }
-      for (Message part : parts) {
-        part.messages("left").forEach(left -> members.remove(left.text("name")));
-        for (String kind : List.of("joined", "changed")) {
-          for (Message member : part.messages(kind)) {
-            members.put(member.text("name"), new View.Member(member.text("name"), Bytes.in(member, "value"), member.number("session")));
-          }
-        }
-      }
-      parts.clear();
     }
   }
 }

@@ -6,12 +6,15 @@ import java.time.Duration;
 
 /** An item of a pool. The work on it must stop when it is wanted elsewhere or lost. */
 public final class Item extends Guard {
+  final Unit unit;
+
   private final String pool;
   private volatile Grant.Value seen;
 
-  Item(Grant grant, String pool, Bytes value, Threads threads) {
+  Item(Grant grant, Unit unit, Bytes value, Threads threads) {
     super(grant, threads);
-    this.pool = pool;
+    this.unit = unit;
+    pool = unit.id.source();
     seen = new Grant.Value(value, 0);
   }
 

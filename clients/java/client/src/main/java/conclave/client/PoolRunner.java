@@ -8,27 +8,56 @@ import conclave.client.core.Operation;
 import conclave.client.core.Operations;
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Threads;
+import conclave.client.runtime.Timer;
 import conclave.client.wire.Message;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 
 /** Serves a pool. */
-final class PoolRunner extends WorkRunner<Item> {
-  private final String pool;
+final class PoolRunner<P> extends WorkRunner<Item> {
+  final String pool;
+  final TrackRecord trackRecord;
+
   private final Message serve;
+  /** This is null unless the worker prepares. */
+  private final Offers<P> offers;
+
+  private final PreparedWork<? super P> work;
   private boolean hasServed;
   private Operation claim;
   private volatile long keepMillis;
 
-  PoolRunner(Engine engine, String pool, PoolOptions options, Work<? super Item, ?> work) {
-    super(engine, "serve '" + pool + "'", options.common, work);
+  PoolRunner(Engine engine, String pool, PoolOptions options, TrackRecord trackRecord, Preparer<P> preparer, PreparedWork<? super P> work) {
+    super(engine, "serve '" + pool + "'", options.common);
     this.pool = Checks.name(pool);
+    this.trackRecord = trackRecord;
+    this.work = Objects.requireNonNull(work, "work");
+    offers = preparer == null ? null : new Offers<>(this, engine, preparer);
     serve = Message.of(
         "pool", pool, "worker", name, "address", options.address.toArray(),
         "capacity", options.common.capacity(), "weight", options.weight);
+    if (offers != null) {
+      serve.set("prepares", true);
+    }
+  }
+
+  static PreparedWork<Object> withoutPreparing(Work<? super Item, Exception> work) {
+    Objects.requireNonNull(work, "work");
+    return (item, nothing) -> work.run(item);
   }
 
   @Override
   void register(Session session) {
+    try {
+      serveWith(session);
+    } finally {
+      if (offers != null) {
+        engine.monitor.run(offers::withdrawAll);
+      }
+    }
+  }
+
+  private void serveWith(Session session) {
     CompletableFuture<Ended> result = engine.monitor.get(() -> {
       // After the first time, a successor may have taken the name, and must not be evicted.
       Message body = serve.with(Message.of("if_free", hasServed));
@@ -61,6 +90,43 @@ final class PoolRunner extends WorkRunner<Item> {
       keepMillis = keep;
     }
     super.drain(keep);
+    if (offers != null) {
+      offers.drain();
+    }
+  }
+
+  @Override
+  void onAssigned(Unit unit) {
+    if (offers != null) {
+      offers.onAssigned(unit);
+    }
+  }
+
+  @Override
+  void afterItems(Message items) {
+    if (offers != null) {
+      offers.onItems(items);
+    }
+  }
+
+  @Override
+  void afterSession() {
+    if (offers != null) {
+      offers.awaitEnd();
+    }
+  }
+
+  @Override
+  void runWork(Item guard) throws Exception {
+    Interrupter.<Item, Exception>run(item -> {
+      P prepared = offers == null ? null : offers.take(item);
+      Timer.Alarm lasted = engine.threads.at(Clock.now() + TrackRecord.LASTING, trackRecord::onLasted);
+      try {
+        work.run(item, prepared);
+      } finally {
+        lasted.cancel();
+      }
+    }, guard);
   }
 
   @Override
@@ -89,17 +155,19 @@ final class PoolRunner extends WorkRunner<Item> {
 
   @Override
   Item guardOf(Unit unit, Grant grant, Bytes value) {
-    return new Item(grant, pool, value, engine.threads);
+    return new Item(grant, unit, value, engine.threads);
   }
 
   @Override
   Report reportOf(Unit unit, Throwable failure) {
     if (failure == null && !unit.isCalledOff) {
       LOG.log(WARNING, "Conclave: the work on '" + unit.id.key() + "' returned while it still owned the item, so the item is given back");
+      trackRecord.onFailed(unit.id.name(), "the work returned while it still owned the item");
     }
     Report report = giveBack(unit);
     if (failure != null && !unit.isCalledOff) {
       report.body().set("error", Failures.errorOf(failure));
+      trackRecord.onFailed(unit.id.name(), report.body().text("error"));
     }
     return report;
   }
@@ -122,7 +190,7 @@ final class PoolRunner extends WorkRunner<Item> {
 
   private void passOnValue(Unit unit, Message item) {
     while (item.equals(unit.item) && !unit.ended.isDone() && !unit.isCalledOff) {
-      Bytes value = valueOf(unit, item);
+      Bytes value = valueOf(unit.id.key(), item);
       if (value != null) {
         engine.monitor.run(() -> {
           if (item.equals(unit.item)) {

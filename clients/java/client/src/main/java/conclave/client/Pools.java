@@ -39,6 +39,16 @@ public final class Pools {
     public Settings rejoin(Duration time) {
       return new Settings(fields.with(Message.of("rejoin_ms", Checks.millis("rejoin", time, Limits.POOL_REJOIN_MAX))));
     }
+
+    /** Gives a worker up to ten minutes to prepare an item. Zero stands for the default of 30 seconds. */
+    public Settings prepareTimeout(Duration time) {
+      return new Settings(fields.with(Message.of("prepare_ms", Checks.millis("prepareTimeout", time, Limits.POOL_PREPARE_MAX))));
+    }
+
+    /** Has a pool without workers wait for more, for up to a minute, after the first has come. */
+    public Settings startWait(Duration time) {
+      return new Settings(fields.with(Message.of("start_wait_ms", Checks.millis("startWait", time, Limits.POOL_START_WAIT_MAX))));
+    }
   }
 
   /**
@@ -69,6 +79,27 @@ public final class Pools {
    */
   public record Details(Description description, List<WorkerTrouble> setAside, List<WorkerTrouble> late, long movesPerMinute,
       long weightedItems, Map<String, Long> loads) {}
+
+  /**
+   * How a pool hands its items over.
+   *
+   * @param prepareTimeout see {@link Settings#prepareTimeout}
+   * @param startWait see {@link Settings#startWait}
+   * @param offered the number of items that their next owners are preparing
+   * @param away the workers whose connections have closed
+   * @param probation by worker, how much longer it is the last choice, because it came soon after others crashed
+   */
+  public record Handovers(Duration prepareTimeout, Duration startWait, long offered, List<String> away, Map<String, Duration> probation) {}
+
+  /**
+   * An item with its offer and its last failure.
+   *
+   * @param description all else about it
+   * @param offeredTo the worker that is preparing it
+   * @param error with which a worker last gave it back or failed to prepare it, within an hour
+   * @param errorAge how long ago that was
+   */
+  public record ItemDetails(ItemDescription description, Optional<String> offeredTo, Optional<String> error, Duration errorAge) {}
 
   /**
    * A worker of a pool.
@@ -214,6 +245,17 @@ public final class Pools {
         answer.number("weighted_items"), loads);
   }
 
+  /** Describes how a pool hands its items over. */
+  public Handovers handovers(String pool) {
+    Message answer = calls.call("pool/describe", Message.of("name", Checks.name(pool)));
+    Message settings = answer.message("settings");
+    List<Message> workers = answer.messages("workers");
+    return new Handovers(duration(settings, "prepare_ms"), duration(settings, "start_wait_ms"), answer.number("offered"),
+        workers.stream().filter(each -> each.flag("is_away")).map(each -> each.text("name")).toList(),
+        workers.stream().filter(each -> each.number("probation_ms") > 0 && !each.flag("has_left"))
+            .collect(toUnmodifiableMap(each -> each.text("name"), each -> duration(each, "probation_ms"), (first, second) -> first)));
+  }
+
   /** Describes all pools, without their workers. */
   public List<Description> list() {
     return calls.list("pool/list", new Message(), "pools", "name", Integer.MAX_VALUE).stream().map(Pools::poolOf).toList();
@@ -221,21 +263,26 @@ public final class Pools {
 
   /** Lists the items by name. */
   public List<ItemDescription> items(String pool) {
+    return items(pool, false).stream().map(ItemDetails::description).toList();
+  }
+
+  /** Lists the items by name, with their offers and last failures. */
+  public List<ItemDetails> itemDetails(String pool) {
     return items(pool, false);
   }
 
-  private List<ItemDescription> items(String pool, boolean onlyUnsettled) {
+  private List<ItemDetails> items(String pool, boolean onlyUnsettled) {
     return calls.list("pool/items", Message.of("pool", Checks.name(pool), "unsettled", onlyUnsettled), "items", "item", Integer.MAX_VALUE)
         .stream()
-        .map(item -> new ItemDescription(
+        .map(item -> new ItemDetails(new ItemDescription(
             item.text("item"), optional(item, "worker"), item.number("token"), optional(item, "next"), optional(item, "why"),
-            duration(item, "for_ms")))
+            duration(item, "for_ms")), optional(item, "offered_to"), optional(item, "error"), duration(item, "error_age_ms")))
         .toList();
   }
 
-  /** Lists the items that have no owner or are being recalled. */
+  /** Lists the items that have no owner, or are being offered or recalled. */
   public List<ItemDescription> unsettledItems(String pool) {
-    return items(pool, true);
+    return items(pool, true).stream().map(ItemDetails::description).toList();
   }
 
   /** Has an item handed over to a worker, even if it is held back. */

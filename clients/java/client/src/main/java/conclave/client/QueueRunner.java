@@ -5,11 +5,13 @@ import conclave.client.runtime.Threads;
 import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import java.util.List;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
 
 /** Works on queues. */
 sealed class QueueRunner extends WorkRunner<Task> permits JobRunner {
+  private final Work<? super Task, ?> work;
   private final Message consume;
   private final Prefetcher prefetcher;
   private final DeadlockWatch deadlocks;
@@ -21,7 +23,8 @@ sealed class QueueRunner extends WorkRunner<Task> permits JobRunner {
   }
 
   QueueRunner(Engine engine, List<String> queues, boolean takeTurns, QueueOptions options, Work<? super Task, ?> work) {
-    super(engine, takeTurns ? "work on the jobs" : "work on " + queues, options.common, work);
+    super(engine, takeTurns ? "work on the jobs" : "work on " + queues, options.common);
+    this.work = Objects.requireNonNull(work);
     runMax = options.runMax;
     consume = Message.of("queues", queues.stream().map(Checks::name).toList(), "worker", name, "capacity", options.common.capacity());
     if (takeTurns) {
@@ -84,7 +87,7 @@ sealed class QueueRunner extends WorkRunner<Task> permits JobRunner {
   void runWork(Task task) throws Exception {
     DeadlockWatch.Slot slot = deadlocks.enter(task.queue());
     try {
-      super.runWork(task);
+      Interrupter.run(work, task);
     } finally {
       slot.leave();
     }

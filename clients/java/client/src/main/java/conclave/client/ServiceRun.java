@@ -29,6 +29,8 @@ import java.util.function.Supplier;
 final class ServiceRun {
   /** Tasks may finish during this share of the grace. Then they are told to stop, and have the rest of it for that. */
   private static final double DRAIN_SHARE = 0.8;
+  /** Workers that prepare wait for the next owners of their items during this share of the grace. */
+  private static final double HANDOVER_SHARE = 0.5;
   // A leader that has failed campaigns again after a pause, which doubles while it keeps failing.
   private static final double LEADER_PAUSE_MIN = 1;
   private static final double LEADER_PAUSE_MAX = 10;
@@ -59,6 +61,8 @@ final class ServiceRun {
 
   private final ConclaveService.Around around;
   private final Queue<Worker> started = new ConcurrentLinkedQueue<>();
+  private final Queue<Worker> preparing = new ConcurrentLinkedQueue<>();
+  private final Queue<TrackRecord> trackRecords = new ConcurrentLinkedQueue<>();
   /** The queue, pool or election for which each thread is at work. */
   private final Map<Thread, String> working = new ConcurrentHashMap<>();
 
@@ -87,7 +91,12 @@ final class ServiceRun {
   }
 
   boolean isReady() {
-    return hasBeenReady && !isStopping();
+    return hasBeenReady && !isStopping() && trouble().isEmpty();
+  }
+
+  /** Returns why a pool's worker is not ready. */
+  Optional<String> trouble() {
+    return trackRecords.stream().map(TrackRecord::trouble).filter(trouble -> !trouble.isEmpty()).findFirst();
   }
 
   boolean isStopping() {
@@ -220,14 +229,25 @@ final class ServiceRun {
     }
   }
 
-  void serve(String pool, int shards, PoolOptions given, Work<Item, Exception> work) throws InterruptedException {
+  /** The preparer may be null. */
+  <P> void serve(String pool, int shards, PoolOptions given, Preparer<P> preparer, PreparedWork<? super P> work)
+      throws InterruptedException {
     PoolOptions options = given.withRoomFor(shards);
     int room = options.common.capacity();
     if (room < shards) {
       int copies = (shards + room - 1) / room;
       LOG.log(WARNING, "Conclave: the " + shards + " shards of '" + pool + "' need " + copies + " copies with a capacity of " + room);
     }
-    await(client -> client.serve(pool, options, work));
+    TrackRecord trackRecord = new TrackRecord(pool, shards, trouble -> LOG.log(WARNING, "Conclave: the service is not ready: " + trouble));
+    trackRecords.add(trackRecord);
+    PreparedWork<P> wrapped = (item, prepared) -> this.<Item>wrap(pool, same -> work.run(same, prepared)).run(item);
+    await(startUnlessStopping(() -> {
+      Worker worker = new PoolRunner<P>(workers, pool, options, trackRecord, preparer, wrapped).start();
+      if (preparer != null) {
+        preparing.add(worker);
+      }
+      return worker;
+    }));
   }
 
   void lead(String election, ElectionOptions options, Work<Term, Exception> work) {
@@ -273,6 +293,8 @@ final class ServiceRun {
       // A worker that is not listed by now takes no task.
       workers.drain(keepMillis);
     }
+    preparing.forEach(worker -> Threads.awaitUninterruptibly(worker.whenEnded(), begunAt + grace * HANDOVER_SHARE));
+    preparing.forEach(Worker::stop);
     started.forEach(worker -> Threads.awaitUninterruptibly(worker.whenEnded(), begunAt + grace * DRAIN_SHARE));
     workers.close();
     if (!Threads.awaitUninterruptibly(CompletableFuture.allOf(workers.finished, leaders.finished), begunAt + grace)) {

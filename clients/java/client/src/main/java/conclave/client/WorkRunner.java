@@ -78,7 +78,6 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
   final Map<Assignments.Id, Unit> units = new HashMap<>();
   volatile boolean isDraining;
 
-  private final Work<? super G, ?> work;
   private final ClassLoader loader = Thread.currentThread().getContextClassLoader();
   /** The cluster stops counting work that was lost, but it may still be running. */
   private final Semaphore slots;
@@ -93,10 +92,9 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
   /** A call to the executor that has blocked for a whole TTL. No further one is made until it has returned. */
   private volatile Future<?> overdueOffer = CompletableFuture.completedFuture(null);
 
-  WorkRunner(Engine engine, String activity, Options options, Work<? super G, ?> work) {
+  WorkRunner(Engine engine, String activity, Options options) {
     this.engine = engine;
     this.options = options;
-    this.work = Objects.requireNonNull(work);
     name = options.name().isEmpty() ? ThisProcess.newWorkerName() : options.name();
     retries = new Retries(activity);
     slots = new Semaphore(options.capacity(), true);
@@ -119,6 +117,15 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
   /** Handles the newest value of a unit's key, which may be unchanged. */
   abstract void onValue(Unit unit, Message item);
 
+  /** This is called under the monitor for each new unit. */
+  void onAssigned(Unit unit) {}
+
+  /** This is called under the monitor for each message, after its units are made. */
+  void afterItems(Message items) {}
+
+  /** This is called when all units are reported and the session is closed. */
+  void afterSession() {}
+
   /** Returns for how many seconds the unit's work may run. */
   double runMaxOf(Unit unit) {
     return Clock.NEVER;
@@ -131,9 +138,7 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
   }
 
   /** Does the application's work on this thread. */
-  void runWork(G guard) throws Exception {
-    Interrupter.run(work, guard);
-  }
+  abstract void runWork(G guard) throws Exception;
 
   /** Returns the newest unit with this key, or null. */
   Unit unitOf(String key) {
@@ -191,6 +196,7 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
     double deadline = now() + engine.settings.attemptTimeout();
     leftOpen.forEach(refused -> refused.close(deadline));
     session.close(deadline);
+    afterSession();
   }
 
   private List<Unit> unitsLeft() {
@@ -268,6 +274,7 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
     Assignments.Changes changes = assignments.apply(update);
     changes.assigned().forEach((id, item) -> {
       Unit unit = new Unit(owner, assignments, id, item, engine.threads, unfinished -> finish(unfinished, giveBack(unfinished)));
+      onAssigned(unit);
       Timer.Alarm start = engine.threads.prepare(() -> engine.threads.execute(Threads.withLoader(loader, () -> launch(unit))));
       // An item that was lost can come back with a new token while its old work is still stopping.
       Unit previous = latestByKey.get(id.key());
@@ -284,12 +291,13 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
         onValue(units.get(id), item);
       }
     });
+    afterItems(update.items());
   }
 
   private void launch(Unit unit) {
     try {
       unit.hasSlot = takeSlot(slots, unit);
-      Bytes value = !unit.hasSlot || isTooLate(unit) ? null : valueOf(unit, unit.item);
+      Bytes value = !unit.hasSlot || isTooLate(unit) ? null : valueOf(unit.id.key(), unit.item);
       if (value == null) {
         takeBack(unit);
       } else if (options.executor() == null) {
@@ -536,12 +544,12 @@ abstract class WorkRunner<G extends Guard> implements Engine.Activity {
   }
 
   /** Returns null if the key is gone or cannot be read. */
-  Bytes valueOf(Unit unit, Message item) {
+  Bytes valueOf(String key, Message item) {
     if (!item.flag("large")) {
       return Bytes.in(item, "value");
     }
     try {
-      return new Txn(engine).get(unit.id.key()).commit().read().get(0).map(KeyValue::value).orElse(null);
+      return new Txn(engine).get(key).commit().read().get(0).map(KeyValue::value).orElse(null);
     } catch (ConclaveException error) {
       retries.report(error);
       Threads.pause(Retries.DELAY);

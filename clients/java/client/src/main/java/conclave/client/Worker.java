@@ -88,10 +88,14 @@ public final class Worker implements AutoCloseable {
     });
   }
 
+  void stop() {
+    engine.monitor.run(activity::stop);
+  }
+
   /** Interrupts all work, and waits for it for up to the client's timeout. A thread that is itself at work under a guard does not wait. */
   @Override
   public void close() {
-    engine.monitor.run(activity::stop);
+    stop();
     if (!Interrupter.isThisThreadAtWork()) {
       Threads.awaitUninterruptibly(ended, Clock.now() + engine.settings.timeout());
     }

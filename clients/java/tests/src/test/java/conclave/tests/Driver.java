@@ -27,10 +27,13 @@ import conclave.client.Membership;
 import conclave.client.NewTask;
 import conclave.client.NotAcquiredException;
 import conclave.client.NotAppliedException;
+import conclave.client.Offer;
 import conclave.client.PoolOptions;
+import conclave.client.Preparer;
 import conclave.client.QueueOptions;
 import conclave.client.RejectedException;
 import conclave.client.RetryAfterException;
+import conclave.client.Router;
 import conclave.client.ScheduleSettings;
 import conclave.client.Schedules;
 import conclave.client.Task;
@@ -52,6 +55,7 @@ import java.util.Optional;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.locks.LockSupport;
@@ -84,6 +88,8 @@ final class Driver {
   private final ConclaveClient client;
   private final CompletableFuture<Void> draining = new CompletableFuture<>();
   private final FaultInjector faults = new FaultInjector();
+  private final Map<String, Router> routers = new ConcurrentHashMap<>();
+  private volatile ConclaveService preparing;
   private volatile boolean isSick;
   private volatile CompletableFuture<Void> nextUnlock = new CompletableFuture<>();
 
@@ -166,6 +172,9 @@ final class Driver {
         client.serve(name, options.executor(faults.executor()), item -> hold(item.key(), item, () -> false, 0)).await();
         tell("returned", name);
       }
+      case "serve_prepared" -> servePrepared(command, name);
+      case "ready" -> tell("ready", name, "is_ready", preparing.isReady());
+      case "route" -> route(command, name);
       case "work" -> {
         QueueOptions options = QueueOptions.defaults().atOnce((int) Math.max(1, command.number("at_once"))).executor(faults.executor());
         CompletableFuture<Worker> worker = new CompletableFuture<>();
@@ -230,6 +239,64 @@ final class Driver {
       }
       default -> throw new UnsupportedOperationException("unknown command " + command);
     }
+  }
+
+  private void servePrepared(Message command, String pool) {
+    Preparer<String> preparer = new Preparer<>() {
+      @Override
+      public String prepare(Offer offer) throws InterruptedException {
+        tell("preparing", offer.key());
+        if (command.flag("fails") || (command.has("fails_until") && !exists(command.text("fails_until")))) {
+          throw new IllegalStateException("as told");
+        }
+        try {
+          awaitKey(command.text("gate", ""));
+        } catch (InterruptedException interrupt) {
+          tell("cancelled", offer.key());
+          throw interrupt;
+        }
+        tell("prepared", offer.key());
+        return offer.name();
+      }
+
+      @Override
+      public void discard(String unused) {
+        tell("freed", pool + "/" + unused);
+      }
+    };
+    PoolOptions options = PoolOptions.defaults().name(command.text("worker")).address(command.text("address", ""));
+    try (ConclaveService service = new ConclaveService(settings)) {
+      preparing = service;
+      service.serve(pool, options, preparer, (item, prepared) -> {
+        hold(item.key(), item, () -> false, Message.of("prepared", prepared));
+        awaitKey(command.text("stop_gate", ""));
+      }).start();
+      draining.join();
+    }
+    tell("returned", pool);
+  }
+
+  private void awaitKey(String key) throws InterruptedException {
+    while (!key.isEmpty() && !exists(key)) {
+      Thread.sleep(20);
+    }
+  }
+
+  private boolean exists(String key) {
+    try {
+      return client.get(key).isPresent();
+    } catch (ConclaveException unknown) {
+      return false;
+    }
+  }
+
+  private void route(Message command, String pool) throws InterruptedException {
+    Router router = routers.computeIfAbsent(pool, client::route);
+    Duration limit = Duration.ofMillis(command.number("wait_ms"));
+    Optional<Router.Owner> found = command.has("item") ? router.owner(command.text("item"), limit, command.number("after"))
+        : router.ownerOfShard((int) command.number("shard"), limit, command.number("after"));
+    Router.Owner owner = found.orElse(new Router.Owner("", Bytes.EMPTY, 0));
+    tell("owner", pool, "worker", owner.worker(), "address", owner.address().text(), "token", owner.token());
   }
 
   private static Job<Addends, Sum> addOn(String queue) {
@@ -476,8 +543,12 @@ final class Driver {
     System.exit(0);
   }
 
-  /** It clears the interrupt status, and gets through a full heap. */
   private End hold(String name, Guard guard, BooleanSupplier isOver, int attempt) {
+    return hold(name, guard, isOver, Message.of("attempt", attempt));
+  }
+
+  /** It clears the interrupt status, and gets through a full heap. */
+  private End hold(String name, Guard guard, BooleanSupplier isOver, Message more) {
     double grantedAt = monotonic();
     double believedUntil = grantedAt;
     boolean isHeld = true;
@@ -486,7 +557,8 @@ final class Driver {
     if (guard instanceof Task task) {
       task.headers().forEach(headers::set);
     }
-    tell("granted", name, "token", guard.token(), "attempt", attempt, "headers", headers);
+    tell("granted", name, "token", guard.token(), "attempt", more.number("attempt"), "prepared", more.text("prepared", ""),
+        "headers", headers);
     for (boolean isFirst = true; isHeld && !isTold && (isFirst || !isOver.getAsBoolean()); isFirst = false) {
       LockSupport.parkNanos(isFirst ? 0 : STEP_NANOS);
       isTold = Thread.interrupted();

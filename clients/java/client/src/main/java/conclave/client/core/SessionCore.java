@@ -311,7 +311,7 @@ public final class SessionCore {
     if (!items.flag("whole")) {
       operations.onNewAssignments();
     }
-    for (String part : List.of("yours", "wanted")) {
+    for (String part : List.of("yours", "wanted", "offered")) {
       List<Message> joined = partialItems.messages(part);
       joined.addAll(items.messages(part));
       items.set(part, joined);

@@ -1,0 +1,34 @@
+"""Decides from the fate of a worker's items whether its service may be ready. Any thread may read, and the IO thread writes."""
+from ._log import log
+
+# This many different items must have failed, unless the pool has fewer shards.
+FAILED_ITEMS_MIN = 3
+# An item has lasted once its function has run for this many seconds.
+LASTING_TIME = 10.0
+
+
+class ItemRecord:
+    def __init__(self, pool: str, shards: int) -> None:
+        self._pool = pool
+        self._failed_min = min(FAILED_ITEMS_MIN, shards or FAILED_ITEMS_MIN)
+        self._failed: set[str] = set()
+        self._has_lasted = False
+        # What the service waits for, or empty if the items do not keep it from being ready.
+        self.awaited = ""
+
+    def on_failed(self, item: str, error: str) -> None:
+        # After an item has lasted, the cause is hardly the release, and would take all copies out of their load balancer at once.
+        if self._has_lasted:
+            return
+        self._failed.add(item)
+        if len(self._failed) >= self._failed_min:
+            was_ready = not self.awaited
+            self.awaited = f"an item of the pool {self._pool!r} to last ({len(self._failed)} failed, most recently {item!r}: {error})"
+            if was_ready:
+                log.warning("Conclave: the service is not ready, and waits for %s", self.awaited)
+
+    def on_lasted(self) -> None:
+        if self.awaited:
+            log.info("Conclave: an item of the pool %r has lasted, so its failures no longer keep the service from being ready", self._pool)
+        self._has_lasted, self.awaited = True, ""
+        self._failed.clear()

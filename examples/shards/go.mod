@@ -1,0 +1,7 @@
+module conclave.example/shards
+
+go 1.23
+
+require conclave.example/conclave v0.0.0
+
+replace conclave.example/conclave => ../../clients/go
