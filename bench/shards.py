@@ -30,6 +30,7 @@ LOAD_SECONDS = 2
 REPLICAS = 4
 REQUEST_INTERVAL = 0.25
 MIN_READY_SECONDS = 5
+CRASH_LOOPS = {"quick": (1, 30), "slow": (15, 6)}  # the seconds between crashes, and their number
 RECOVERY_SECONDS = 10 + LOAD_SECONDS + 1  # the session's TTL, the next owners' load, and a margin
 
 
@@ -135,24 +136,24 @@ def build_unprepared(program: pathlib.Path) -> None:
     go_tools.go(EXAMPLE, "build", "-overlay", overlay, "-o", program, ".")
 
 
-def measure(load: str, program: pathlib.Path, conclave: str) -> bool:
+def measure(load: str, program: pathlib.Path, options: argparse.Namespace) -> bool:
     print(f"{load}:", flush=True)
-    with cluster.Cluster("conclave", 3, conclave) as servers, Shop(program, servers, LOAD_SECONDS) as shop:
+    with cluster.Cluster("conclave", 3, options.conclave) as servers, Shop(program, servers, LOAD_SECONDS) as shop:
         router, replicas = shop.start("router"), [shop.start("replica") for _ in range(REPLICAS)]
         settle(shop, REPLICAS)
         fetch(router.endpoint, "/carts/0", b"", method="PUT").checked()
-        if load == "quick":
-            return crashes(shop, router, replicas[0], lifetime=1, count=30)
-        if load == "slow":
-            return crashes(shop, router, replicas[0], lifetime=15, count=6)
+        if load in CRASH_LOOPS:
+            time.sleep(options.age)
+            return crashes(shop, router, replicas[0], *CRASH_LOOPS[load])
         return moves(shop, router, replicas) or load == "unprepared"
 
 
 def main() -> int:
-    loads = ["moves", "unprepared", "quick", "slow"]
+    loads = ["moves", "unprepared", *CRASH_LOOPS]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="the conclave binary")
     parser.add_argument("--only", choices=loads)
+    parser.add_argument("--age", type=float, default=30, help="the seconds for which all replicas serve before the first crash")
     options = parser.parse_args()
     are_met = []
     with tempfile.TemporaryDirectory() as work:
@@ -162,7 +163,7 @@ def main() -> int:
                 build_unprepared(program)
             else:
                 go_tools.go(EXAMPLE, "build", "-o", program, ".")
-            are_met.append(measure(load, program, options.conclave))
+            are_met.append(measure(load, program, options))
     return 0 if all(are_met) else 1
 
 

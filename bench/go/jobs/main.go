@@ -24,8 +24,8 @@ const (
 )
 
 var (
-	load     = flag.String("load", "turns", "turns, waits or failures")
-	count    = flag.Int("count", 1, "the number of jobs, of callers, or of failing tasks")
+	load     = flag.String("load", "turns", "turns, waits, failures, plain, family or block")
+	count    = flag.Int("count", 1, "the number of jobs, of callers, or of tasks")
 	worker   = flag.String("worker-endpoints", "", "the servers for the worker, if they are not those of CONCLAVE_ENDPOINTS")
 	duration = flag.Duration("for", time.Second, "for turns, the length of the measurement, which follows a second of warming up")
 
@@ -175,7 +175,9 @@ func failures(client *conclave.Client, service *conclave.Service) figures {
 
 func main() {
 	flag.Parse()
-	measure := map[string]func(*conclave.Client, *conclave.Service) figures{"turns": turns, "waits": waits, "failures": failures}[*load]
+	measure := map[string]func(*conclave.Client, *conclave.Service) figures{
+		"turns": turns, "waits": waits, "failures": failures, "plain": fanOut(false), "family": fanOut(true), "block": block,
+	}[*load]
 	if measure == nil {
 		log.Fatalf("there is no load %q", *load)
 	}
