@@ -142,6 +142,15 @@ class Deploys(Scenario):
         self.assertTrue(self.is_ready(old))
         self.stop(new, old)
 
+    def test_a_service_that_hangs_in_preparing_is_not_ready(self):
+        self.create(*"abcdefgh", prepare_ms=500)
+        old = self.replica("old")
+        old.expect("granted", 8)
+        new = self.replica("new", gate=f"{self.name}.never")
+        new.expect("cancelled", 3)
+        wait_until("it is not ready", lambda: not self.is_ready(new))
+        self.stop(new, old)
+
     def test_a_service_is_ready_again_once_it_keeps_an_item(self):
         self.create(*"abcd")
         only = self.replica("only", fails_until=f"{self.name}.repaired")

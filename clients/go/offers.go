@@ -8,6 +8,8 @@ import (
 	"conclave.example/conclave/internal/wire"
 )
 
+var errUnprepared = errors.New("it was not prepared before its offer ended, as at the pool's prepare timeout")
+
 // An openOffer lasts until its item is granted or the offer is withdrawn. All of this file but answer needs the session's mutex.
 type openOffer struct {
 	*preparation
@@ -19,12 +21,17 @@ type openOffer struct {
 func (p *poolRole) onOffers(s *shift, items wire.Items) {
 	for _, item := range items.Withdrawn {
 		if s.hasOffer(item) {
+			p.failIfPreparing(s, item.Item)
 			s.takeOffer(item.Item).settle(false)
 		}
 	}
 	listed := map[string]bool{}
 	for _, item := range items.Offered {
 		if listed[item.Item] = true; !s.hasOffer(item) {
+			// A full list follows a broken connection, which is not the release's fault.
+			if !items.Whole {
+				p.failIfPreparing(s, item.Item)
+			}
 			s.takeOffer(item.Item).settle(false)
 			p.accept(s, item)
 		}
@@ -32,6 +39,19 @@ func (p *poolRole) onOffers(s *shift, items wire.Items) {
 	if items.Whole {
 		s.withdrawOffersExcept(listed)
 	}
+}
+
+// failIfPreparing keeps a release that hangs in Prepare from staying ready. A worker that ends has not failed.
+func (p *poolRole) failIfPreparing(s *shift, item string) {
+	w := p.worker
+	if offer, ok := s.offers[item]; !ok || offer.hasEnded() || w.accepting.Err() != nil || s.core.HasEnded() {
+		return
+	}
+	p.health.onFailed(item, errUnprepared)
+	// The application's logger must not run under the session's mutex.
+	w.goAndAwait(func() {
+		w.retries.logger.Warn("Conclave: preparing an item has failed", "key", p.pool+"/"+item, "error", errUnprepared)
+	})
 }
 
 func (p *poolRole) accept(s *shift, item wire.OwnedItem) {

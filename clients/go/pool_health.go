@@ -1,13 +1,13 @@
 package conclave
 
 import (
-	"cmp"
 	"sync"
 	"time"
 )
 
 const (
 	// A worker that has failed this many different items makes its service unready, unless an item has lasted.
+	// The servers probe a worker only after as many failures, so with fewer it might never recover.
 	failedItemsMax = 3
 	// An item has lasted when its function has run this long.
 	itemLastsAfter = 10 * time.Second
@@ -15,8 +15,7 @@ const (
 
 // poolHealth tells a release that fails every item from one that meets some bad items, or a broken database later on.
 type poolHealth struct {
-	pool   string
-	shards int // zero unless they are declared
+	pool string
 
 	mu        sync.Mutex
 	failed    map[string]bool
@@ -48,7 +47,7 @@ func (h *poolHealth) onLasted() {
 func (h *poolHealth) err() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.hasLasted || len(h.failed) < min(failedItemsMax, cmp.Or(h.shards, failedItemsMax)) {
+	if h.hasLasted || len(h.failed) < failedItemsMax {
 		return nil
 	}
 	return newError(ErrNotApplied, "NOT_YET", "the service is not ready, because items of %s have failed and none has lasted %v; last %s",

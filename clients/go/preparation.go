@@ -36,14 +36,16 @@ func (p *preparation) settle(isUsed bool) {
 	}
 }
 
-func (p *preparation) hasFailed() bool {
+func (p *preparation) hasEnded() bool {
 	select {
 	case <-p.done:
-		return p.failure != nil
+		return true
 	default:
 		return false
 	}
 }
+
+func (p *preparation) hasFailed() bool { return p.hasEnded() && p.failure != nil }
 
 // startPreparing calls onEnded before anybody else can see the result. The caller must settle the preparation.
 func (p *poolRole) startPreparing(item wire.OwnedItem, onEnded func(failure error)) *preparation {

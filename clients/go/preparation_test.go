@@ -77,10 +77,10 @@ func TestAValueThatComesLateIsDiscardedOnce(t *testing.T) {
 	equal(t, <-discarded == large, true)
 }
 
-func TestAServiceThatFailsAllItsShardsSaysWhyItIsNotReady(t *testing.T) {
+func TestAServiceThatFailsThreeItemsSaysWhyItIsNotReady(t *testing.T) {
 	service, pool := newService(t), nameOf(t)
 	logOf(t, service)
-	service.DeclarePool(pool, 2, conclave.PoolSettings{PrepareTimeout: conclave.Ptr(time.Minute), StartWait: conclave.Ptr(time.Millisecond)})
+	service.DeclarePool(pool, 3, conclave.PoolSettings{PrepareTimeout: conclave.Ptr(time.Minute), StartWait: conclave.Ptr(time.Millisecond)})
 	service.Serve(pool, func(context.Context, *conclave.Item) error { panic("no such bucket") }, conclave.ServeOptions{})
 	client := must(service.Client())
 	equal(t, service.Start(), nil)

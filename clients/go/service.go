@@ -99,7 +99,7 @@ func (s *Service) Serve(pool string, function func(context.Context, *Item) error
 		if options.Prepare != nil {
 			ctx = r.handingOver
 		}
-		return r.client.serve(ctx, pool, call(r), r.withRoomForShards(pool, options), r.readiness.healthOf(pool, r.shardsOf(pool)))
+		return r.client.serve(ctx, pool, call(r), r.withRoomForShards(pool, options), r.readiness.healthOf(pool))
 	}})
 }
 
@@ -304,8 +304,8 @@ func (s *Service) Health() error {
 // Ready is nil once all parts are declared and registered, until the service stops or fails. It needs no term, item or
 // task, and an outage does not take it back.
 //
-// A release that fails every item is not ready: that is while three different items of a pool have failed, or all its
-// declared shards, and none has yet been served for ten seconds. The service goes on serving meanwhile.
+// A release that fails every item is not ready: that is while three different items of a pool have failed,
+// and none has yet been served for ten seconds. The service goes on serving meanwhile.
 func (s *Service) Ready() error {
 	if err := s.Health(); err != nil {
 		return err

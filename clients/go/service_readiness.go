@@ -17,10 +17,10 @@ type readiness struct {
 	pools   []*poolHealth
 }
 
-func (r *readiness) healthOf(pool string, shards int) *poolHealth {
+func (r *readiness) healthOf(pool string) *poolHealth {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	health := &poolHealth{pool: pool, shards: shards}
+	health := &poolHealth{pool: pool}
 	r.pools = append(r.pools, health)
 	return health
 }

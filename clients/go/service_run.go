@@ -126,10 +126,8 @@ func (r *serviceRun) awaitDeclaration(subject string, ifNone func() error) error
 	return ifNone()
 }
 
-func (r *serviceRun) shardsOf(pool string) int { return r.declarations[subject("pool", pool)].shards }
-
 func (r *serviceRun) withRoomForShards(pool string, options ServeOptions) ServeOptions {
-	shards := r.shardsOf(pool)
+	shards := r.declarations[subject("pool", pool)].shards
 	room := cmp.Or(options.Capacity, min(max(shards, defaultCapacity), limits.ItemsPerWorkerMax))
 	if 0 < room && room < shards {
 		r.client.cluster.Logger.Warn("Conclave: the pool's shards need several copies", "name", pool, "shards", shards, "capacity", room,

@@ -6,7 +6,8 @@ metadata:
 spec:
   replicas: 4
   # A new replica is ready as soon as it has joined the pool. One of a bad release turns unready only after it has failed
-  # three shards: up to three loads of 2 s, and then a probe. This must be longer, or the deploy would go on to stop good replicas.
+  # three shards, which it loads at the same time. If the loads hang, that takes the pool's prepare timeout of 10 s, and then a probe.
+  # This must be longer, or the deploy would go on to stop good replicas.
   minReadySeconds: 30
   strategy:
     rollingUpdate:

@@ -128,8 +128,12 @@ func (r *replica) store(ctx context.Context, cart, number int, content []byte) e
 func runReplica(listener net.Listener) error {
 	var r replica
 	service := &conclave.Service{Grace: grace}
-	// Without StartWait, the first replica of a cold start would load all shards, only to hand most of them over.
-	service.DeclarePool(pool, shards, conclave.PoolSettings{StartWait: conclave.Ptr(2 * time.Second)})
+	service.DeclarePool(pool, shards, conclave.PoolSettings{
+		// A release that hangs in load turns unready only after this time, which must be within minReadySeconds of kubernetes.yaml.
+		PrepareTimeout: conclave.Ptr(10 * time.Second),
+		// Without StartWait, the first replica of a cold start would load all shards, only to hand most of them over.
+		StartWait: conclave.Ptr(2 * time.Second),
+	})
 	service.Serve(pool, r.serve, conclave.ServeOptions{Address: []byte(*address), Prepare: load})
 
 	http.Handle("PUT /carts/{cart}", cartHandler(r.store))

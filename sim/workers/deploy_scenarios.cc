@@ -212,8 +212,10 @@ void crash_loop(Fleet& fleet) {
   Random& random = fleet.random();
   const uint64_t shards = create_shards(fleet, 32 + random.below(64)).size();
   const bool prepares = random.coin();
-  for (int i = 0; i < 3; ++i) add_replica(fleet, prepares, {});
-  fleet.run_for(20s);
+  // The healthy workers may be on the same host, and hardly older.
+  const std::string host = random.coin() ? "" : CrashLoop::kHost;
+  for (int i = 0; i < 3; ++i) add_replica(fleet, prepares, {}, host);
+  fleet.run_for(2s + fleet.random_time(20s));
   const bool is_slow = random.coin();
   const Duration life = is_slow ? 10s + fleet.random_time(50s) : 500ms + fleet.random_time(2s);
   CrashLoop loop(fleet, prepares, life);
@@ -230,6 +232,21 @@ void crash_loop(Fleet& fleet) {
   const FleetWorker& neighbour = add_replica(fleet, prepares, {}, CrashLoop::kHost);
   fleet.require_within(2min, loop.beside(owns_between(neighbour, shards / 6, shards)));
   fleet.count(is_slow ? "slow crash loops" : "quick crash loops");
+}
+
+void deploy_on_probation(Fleet& fleet) {
+  const std::vector<std::string> shards = create_shards(fleet, 8 + fleet.random().below(32));
+  CrashLoop loop(fleet, true, 30s);
+  fleet.require_within(5min, loop.beside([&] { return loop.crashes() >= 2 ? "" : "the process does not crash"; }));
+  FleetWorker& old = add_replica(fleet, true, kLoadTime, CrashLoop::kHost);
+  fleet.require_within(15s, serves_shards(fleet, shards.size()));
+  const FleetWorker& next = add_replica(fleet, true, kLoadTime, CrashLoop::kHost);
+  fleet.require_always(leaves_no_gap(fleet, shards));
+  fleet.run_for(3s);
+  fleet.require(next.working_on() == 0, "the newcomer is not on probation");
+  old.begin_to_end();
+  fleet.require_within(5s, owns_between(next, shards.size(), shards.size()));
+  fleet.count("deploys on probation");
 }
 
 void cold_start(Fleet& fleet) {

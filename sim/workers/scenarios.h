@@ -27,6 +27,8 @@ void release_that_cannot_prepare(Fleet& fleet);
 // Beside a process that crashes in a loop under new names, nine tenths of the items are served after its third crash.
 // A newcomer has its share within 10 s, or within two minutes on that host.
 void crash_loop(Fleet& fleet);
+// A worker on probation that gets items because nobody else can, prepares them first.
+void deploy_on_probation(Fleet& fleet);
 // With a wait at the start, workers that come within it get each item once.
 void cold_start(Fleet& fleet);
 

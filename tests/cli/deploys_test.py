@@ -65,6 +65,16 @@ class Deploys(shell.Shell):
         self.conclave("pool", "move", "p", "0", "hangs")
         self.wait_for_log("old serves 0", "stopped")
         self.assertIn("1 item, 0 unassigned, 0 recalled\n", self.status())
+        self.assertIn("hangs has not prepared it within", self.conclave("pools", "p"))
+
+    def test_a_worker_that_ends_does_not_wait_long_for_one_that_hangs(self):
+        self.conclave("pool", "create", "p", "--shards", "1")
+        self.conclave("pool", "set", "p", "--prepare-timeout", "10m")
+        old = self.serve("old", "--prepare", "true", "--handover-wait", "300ms")
+        self.wait_for_log("old serves 0")
+        self.serve("hangs", "--prepare", "sleep 600")
+        old.process.send_signal(signal.SIGTERM)
+        self.assertEqual(old.wait(), OK)
 
     def test_the_items_of_a_worker_that_is_away_are_unserved(self):
         self.conclave("pool", "create", "p", "--shards", "2")

@@ -58,9 +58,9 @@ test("a value that comes after the withdrawal is discarded once", async t => {
   assert.deepEqual(seen, ["preparing 0", "discarded late/0"]);
 });
 
-test("a service that fails its only shard says why it is not ready", async t => {
+test("a service that fails three items says why it is not ready", async t => {
   const client = shared.connect(t);
-  const service = new Service(client).serve("broken", { shards: 1 }, () => Promise.reject(new Error("no such bucket"))).start();
+  const service = new Service(client).serve("broken", { shards: 3 }, () => Promise.reject(new Error("no such bucket"))).start();
   await until("it has logged that", () => client.log.some(line => /not ready.*no such bucket/.test(line)));
   await assert.rejects(service.ready({ signal: AbortSignal.timeout(10) }), { reason: "TIMED_OUT", message: /no such bucket/ });
   assert.deepEqual([service.isHealthy, service.isReady], [true, false]);

@@ -101,7 +101,7 @@ def test_a_service_says_why_it_is_not_ready_and_stays_ready_once_an_item_has_las
     is_repaired, failures = threading.Event(), []
     service = conclave.Service()
 
-    @service.serve("p", shards=1)
+    @service.serve("p", shards=3)
     def serve(item):
         while is_repaired.is_set() and item.wait(0.02):
             pass
@@ -116,8 +116,23 @@ def test_a_service_says_why_it_is_not_ready_and_stays_ready_once_an_item_has_las
         eventually(lambda: client.retry_items("p") >= 0 and service.is_ready)
         count = len(failures)
         is_repaired.clear()
-        eventually(lambda: len(failures) > count + 1)
+        eventually(lambda: len(failures) > count + 3)
         assert service.is_ready
+
+
+def test_an_offer_that_ends_during_prepare_is_a_failure_and_three_make_a_service_unready(site, client, caplog):
+    client.create_pool("p", shards=8, prepare_timeout=0.5)
+    serving = background(client.serve, "p", lambda item: item.wait())
+    eventually(lambda: client.get("/.conclave/owned/p/7"))
+    service = conclave.Service()
+    service.serve("p", prepare=lambda offer: offer.wait())(lambda item: item.wait())
+    with service:
+        eventually(lambda: "the service is not ready" in caplog.text)
+        with raises(conclave.NotApplied, "TIMED_OUT", match="not prepared before its offer ended"):
+            service.wait_until_ready(0)
+        assert caplog.text.count("has failed: it was not prepared") >= 3
+    client.drain()
+    serving.result(LIMIT)
 
 
 def test_the_settings_are_declared_updated_and_described(client, pool):

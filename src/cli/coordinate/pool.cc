@@ -361,6 +361,9 @@ void add_serve(const Command& pool, std::vector<std::string> after_dashes) {
       "--prepare", "TEXT", arguments->prepare,
       "a shell command that must succeed before an item's command starts, with the same environment but no token; "
       "it runs while the item's old owner still serves it");
+  add_duration_flag(
+      serve, "--handover-wait", arguments->handover_wait,
+      "with --prepare: on shutdown, the longest time to go on serving while the next owners prepare (default 12s)");
   add_value_flag(serve, worker.value);
   add_background_helpers_flag(serve, worker.leaves_only_helpers);
   serve.add_string_list(

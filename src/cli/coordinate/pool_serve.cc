@@ -45,13 +45,14 @@ class PoolServer {
     worker_.emplace(std::move(*worker));
     while (true) {
       context_.mailbox.run_posted();
+      if (boot_clock_now() >= stop_all_at_) stop_all();
       prepare_offered_items();
       start_waiting_items();
       const bool is_ending = is_draining_ && running_.empty();
       if (is_ending && (exits_without_waiting_ || is_all_returned() || boot_clock_now() >= deadline()))
         return exit_with(exit_code_);
       const bool polls = is_ending || !waiting_.empty() || !offered_.empty();
-      const SupervisorEvents events = supervisor_.wait(polls ? boot_clock_now() + kWorkerPollInterval : kNever);
+      const SupervisorEvents events = supervisor_.wait(polls ? boot_clock_now() + kWorkerPollInterval : stop_all_at_);
       supervisor_.crash_if_guardian_died();
       if (is_termination_signal(events.signal)) on_termination_signal();
       for (const CommandEnd& end : events.ended) end.name.ends_with(kPrepareSuffix) ? on_prepare_end(end) : on_end(end);
@@ -278,7 +279,15 @@ class PoolServer {
   void drain() {
     if (std::exchange(is_draining_, true)) return;
     worker_->set_capacity(0);
+    if (!arguments_.prepare.empty()) stop_all_at_ = boot_clock_now() + arguments_.handover_wait;
     print_progress("handing over " + format_count(worker_->items(), "item"));
+  }
+
+  // The next owners are still preparing, and the commands need time to save their state.
+  void stop_all() {
+    stop_all_at_ = kNever;
+    for (const auto& [name, item] : Items(waiting_)) on_recalled(item);
+    for (const auto& [name, token] : running_) supervisor_.stop(name);
   }
 
   void leave_for_restart() {
@@ -295,6 +304,7 @@ class PoolServer {
   std::set<std::string> prepared_;
   Items waiting_;
   std::map<std::string, int64_t> running_;           // the token under which each command was started
+  Instant stop_all_at_ = kNever;
   bool was_signalled_ = false;
   bool is_draining_ = false;
   bool is_restarting_ = false;

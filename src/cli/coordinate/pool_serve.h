@@ -16,6 +16,8 @@ struct ServeArguments {
   Duration keep{};  // With zero, a signal hands the items over to the other workers.
   std::string on_change = "ignore";
   std::string prepare{};  // a line for the shell
+  // The default leaves the commands over half of the 30 seconds after which Kubernetes kills a pod.
+  Duration handover_wait = std::chrono::seconds(12);
 };
 
 // Call it before starting any thread.

@@ -8,6 +8,7 @@
 #include "coordination/pool/pool_calls.h"
 #include "coordination/work/item_errors.h"
 #include "coordination/work/pool_records.h"
+#include "coordination/work/task_attachments.h"
 
 namespace conclave::coordination {
 namespace {
@@ -39,7 +40,9 @@ class AnswerOfferCall final : public PoolCall<v1::AnswerOffer> {
     if (request().error().empty()) {
       command.put(owner->key, encode_owner(owner_value_of(owner->value).worker, offer.worker), owner->lease);
     } else {
-      add_item_error(state, pool(), request().item(), request().error(), command.erase_record(key));
+      // The error is shown beside the item's owner, which has nothing to do with it.
+      const std::string error = offer.worker + " has failed to prepare it: " + request().error();
+      add_item_error(state, pool(), request().item(), cut_text(error, kItemErrorBytesMax), command.erase_record(key));
     }
     write_command(command.build());
     return true;

@@ -52,7 +52,7 @@ void Planner::record_failed_offer(Instant now, Entry& entry, const WorkerState& 
 void Planner::review_offers() {
   for (const std::string_view name : offered_items_) {
     const Item& item = items_.find(name)->second;
-    if (!item.is_unconfirmed && !is_offer_wanted(*item.owner, *item.next)) ended_offers_.emplace(name);
+    if (!item.is_unconfirmed && !is_offer_wanted(*item.owner, *item.next)) ended_offers_.try_emplace(std::string(name));
   }
 }
 

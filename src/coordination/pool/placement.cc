@@ -153,7 +153,8 @@ void Planner::recall_excess_items(Instant now, std::vector<Step>& steps, size_t 
     Entry& entry = member.movable_items.heaviest();
     WorkerState* const heir = find_serving_worker(member.name);
     const bool inherits = heir != nullptr && heir != &member && room_of(*heir) == Room::kSpare && !heir->is_set_aside;
-    recall(now, entry, inherits ? heir : choose_worker(now, entry, Room::kSpare), steps);
+    WorkerState* const next = inherits ? heir : choose_worker(now, entry, Room::kSpare);
+    recall(now, entry, next != nullptr || has_room_anywhere() ? next : choose_worker_on_probation(), steps);
     at = over_capacity_workers_.lower_bound(member.lease);
   }
 }

@@ -362,7 +362,7 @@ bool Planner::has_item(ByteView name, Revision created) const {
 void Planner::set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
                        const std::optional<Loss>& recorded, uint32_t weight, const std::optional<Offer>& offer) {
   if (offer) {
-    ended_offers_.emplace(name);  // until it is found to be of use
+    ended_offers_.try_emplace(std::string(name));  // until it is found to be of use
   } else if (const auto ended = ended_offers_.find(name); ended != ended_offers_.end()) {
     ended_offers_.erase(ended);
   }
@@ -596,7 +596,7 @@ void Planner::process_deadlines(Instant now) {
       continue;
     }
     if (item.state == ItemState::kOffered) {
-      ended_offers_.insert(entry.first);
+      ended_offers_[entry.first] = item.next->name + " has not prepared it within the pool's prepare timeout";
       set_deadline(entry, now + std::chrono::seconds(1));  // in case that set_item() finds the offer still there
       continue;
     }

@@ -157,7 +157,9 @@ class Planner {
   // are valid until the next change to the planner.
   [[nodiscard]] std::vector<Step> take_steps(Instant now, size_t steps_max);
   // Returns the items whose offers are to be erased. Each stays until set_item() says that its offer is gone.
-  [[nodiscard]] const std::set<std::string, std::less<>>& ended_offers() const { return ended_offers_; }
+  // The value is the item's error if the offer's time is up.
+  using EndedOffers = std::map<std::string, std::string, std::less<>>;
+  [[nodiscard]] const EndedOffers& ended_offers() const { return ended_offers_; }
   // Ends the waits of withheld items that are over, as take_steps() does on the leader. Returns when to call it again.
   [[nodiscard]] Instant end_waits(Instant now);
   // Returns withheld items whose loss is not in the state yet. Like steps, they are returned once.
@@ -338,6 +340,7 @@ class Planner {
   };
   struct Crash {
     Instant at;
+    Instant joined_at{};
     Duration life{};
   };
   using Ranking = std::set<LoadRank, LeastLoadedFirst>;
@@ -396,8 +399,10 @@ class Planner {
   void review_offers();
 
   // ---- probation.cc ----
+  [[nodiscard]] static Crash crash_of(Instant now, const WorkerState& member);
   void record_crash(Instant now, const WorkerState& member);
   void review_probations(Instant now);
+  [[nodiscard]] WorkerState* choose_worker_on_probation();
 
   // ---- placement.cc ----
   void plan_again_at(Instant at) { plan_again_at_ = std::min(plan_again_at_, at); }
@@ -441,7 +446,7 @@ class Planner {
   std::set<std::pair<std::string_view, std::string_view>> awaiting_items_;
   std::set<std::string, std::less<>> unrecorded_losses_;
   std::set<std::string_view> offered_items_;
-  std::set<std::string, std::less<>> ended_offers_;
+  EndedOffers ended_offers_;
   bool must_review_offers_ = false;
 
   std::map<LeaseId, WorkerState> workers_;

@@ -90,15 +90,18 @@ bool add_erasures_of_weights(const keyspace::View& view, ByteView pool, const st
 }
 
 // The worker's answer may have recalled the item meanwhile, and it then needs what it has prepared.
-bool add_erasures_of_offers(const keyspace::View& view, ByteView pool, const std::set<std::string, std::less<>>& items,
+bool add_erasures_of_offers(const keyspace::View& view, ByteView pool,
+                            const std::map<std::string, std::string, std::less<>>& errors_by_item,
                             CommandBuilder& command) {
   size_t count = 0;
-  for (auto item = items.begin(); item != items.end() && count < kUpkeepRecordsPerCommandMax; ++item, ++count) {
-    const std::string key = offer_record_key(pool, *item);
-    const std::optional<keyspace::KeyValue> owner = find_owner(view, pool, *item);
+  for (const auto& [item, error] : errors_by_item) {
+    if (count++ == kUpkeepRecordsPerCommandMax) break;
+    const std::string key = offer_record_key(pool, item);
+    const std::optional<keyspace::KeyValue> owner = find_owner(view, pool, item);
     command.if_record_written_at(key, written_at(view, key))
-        .if_mod_revision(ownership_key(pool, *item), owner ? owner->mod : Revision())
+        .if_mod_revision(ownership_key(pool, item), owner ? owner->mod : Revision())
         .erase_record(key);
+    if (!error.empty()) add_item_error(view, pool, item, error, command);
   }
   return count > 0;
 }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <optional>
 #include <set>
 #include <string>
@@ -30,7 +31,8 @@ void add_drain_mark(const keyspace::View& view, const WorkerName& name, bool is_
 [[nodiscard]] bool add_erasures_of_weights(const keyspace::View& view, ByteView pool,
                                            const std::set<std::string, std::less<>>& items, CommandBuilder& command);
 [[nodiscard]] bool add_erasures_of_offers(const keyspace::View& view, ByteView pool,
-                                          const std::set<std::string, std::less<>>& items, CommandBuilder& command);
+                                          const std::map<std::string, std::string, std::less<>>& errors_by_item,
+                                          CommandBuilder& command);
 // Returns whether it has added the last ones.
 [[nodiscard]] bool add_erasures_of_pool(const keyspace::View& view, ByteView pool, CommandBuilder& command);
 

@@ -105,7 +105,7 @@ export class Service implements AsyncDisposable {
 
   /**
    * It is true once the cluster has accepted all parts, until the service stops or fails. An outage does not take that back. It is false
-   * while a pool's worker has failed three items, or all shards, and has never kept one for ten seconds.
+   * while a pool's worker has failed three items, and has never kept one for ten seconds.
    */
   get isReady(): boolean {
     return this.isHealthy && this.#run?.unready.length === 0;
@@ -192,7 +192,7 @@ export class Service implements AsyncDisposable {
     const capacity = options.capacity ?? Math.min(Math.max(shards, DEFAULT_CAPACITY), limits.ITEMS_PER_WORKER_MAX);
     const fields = { ...poolFields(settings) };
     const call = (item: Item) => this.#call({ kind: "item", source: pool, grant: item }, () => handler(item));
-    const start = poolWorker(this.#runtime, checkName(pool), { ...options, capacity }, call, shards);
+    const start = poolWorker(this.#runtime, checkName(pool), { ...options, capacity }, call);
     this.#checkNew(`the pool ${quoted(pool)}`);
     this.#parts.set(`the pool ${quoted(pool)}`, async declarer => {
       if (capacity < shards)

@@ -8,6 +8,7 @@ import { describeFailure } from "./verdicts";
 
 /** A worker that ends waits this long for cancelled preparations, and for the discarding of their values. */
 const END_TIMEOUT_MS = 1000;
+const UNPREPARED = "it was not prepared before its offer ended, as at the pool's prepare timeout";
 
 /** An item that is to be prepared. Another worker may still own it, so it has no token and is no guard. */
 export interface Offer {
@@ -34,6 +35,7 @@ export class Preparation {
   /** These two are never rejected. */
   readonly result: Promise<Result>;
   readonly ended: Promise<unknown>;
+  hasReturned = false;
   hasFailed = false;
   isCancelled = false;
   readonly #isUsed = deferred<boolean>();
@@ -45,7 +47,10 @@ export class Preparation {
     this.result = Promise.resolve(this.signal)
       .then(prepare)
       .then(
-        value => ({ value }),
+        value => {
+          this.hasReturned = true;
+          return { value };
+        },
         (error: unknown) => {
           this.hasFailed = true;
           return { error };
@@ -87,13 +92,19 @@ export class Offers {
 
   /** This follows `takeOver` for the grants of the same message. */
   onItems({ whole, offered = [], withdrawn = [] }: Items): void {
-    for (const offer of withdrawn) if (this.#isOpen(offer)) this.#withdraw(offer.item ?? "");
+    for (const offer of withdrawn) {
+      if (!this.#isOpen(offer)) continue;
+      this.#failIfPreparing(offer.item ?? "");
+      this.#withdraw(offer.item ?? "");
+    }
     if (whole) {
       const listed = new Set(offered.map(offer => offer.item));
       for (const name of this.#open.keys()) if (!listed.has(name)) this.#withdraw(name);
     }
     for (const offer of offered) {
       if (this.#isOpen(offer)) continue;
+      // A full list follows a broken connection, which is not the release's fault.
+      if (!whole) this.#failIfPreparing(offer.item ?? "");
       this.#withdraw(offer.item ?? "");
       const preparation = this.start(offer);
       this.#open.set(offer.item ?? "", { number: offer.token, preparation });
@@ -145,6 +156,15 @@ export class Offers {
 
   #isOpen({ item = "", token }: OwnedItem): boolean {
     return this.#open.has(item) && this.#open.get(item)?.number === token;
+  }
+
+  /** Without this, a release that hangs in preparing would stay ready. */
+  #failIfPreparing(name: string): void {
+    const preparation = this.#open.get(name)?.preparation;
+    if (!preparation || preparation.hasReturned || preparation.hasFailed) return;
+    const key = `${this.pool}/${name}`;
+    this.runtime.log("warn", `preparing the item ${quoted(key)} has failed: ${UNPREPARED}`);
+    this.onFailed(key, UNPREPARED);
   }
 
   #withdraw(name: string): void {

@@ -88,7 +88,7 @@ export class Item<Prepared = unknown> extends Grant {
 }
 
 /** @internal Checks the options, and returns what starts the worker. */
-export function poolWorker(runtime: Runtime, pool: string, options: ServeOptions, handler: ItemHandler, shards = 0): () => Run {
+export function poolWorker(runtime: Runtime, pool: string, options: ServeOptions, handler: ItemHandler): () => Run {
   const {
     name = nameOfThisProcess(),
     address = "",
@@ -113,7 +113,7 @@ export function poolWorker(runtime: Runtime, pool: string, options: ServeOptions
   const terms = { serve, handler, keepMs: checkMs("keepMs", keepMs, limits.POOL_REJOIN_MAX_MS), ridesOut: options.rideOut };
   const preparer = prepare && { prepare, discard };
   return () => {
-    const trackRecord = new TrackRecord(shards);
+    const trackRecord = new TrackRecord();
     const body = (run: Run) => new PoolWorker(runtime, run, { ...terms, preparer, trackRecord }).work();
     return new Run(runtime, options.signal, body, { prepares: preparer !== undefined, trackRecord });
   };

@@ -4,6 +4,7 @@ import { ignore } from "../waiting";
 
 /** An item has lasted once its handler has run for this long. */
 const LASTING_MS = 10_000;
+/** The servers probe a worker only after as many failures, so with fewer it might never recover. */
 const FAILED_ITEMS_MAX = 3;
 
 /** Says whether a pool's worker fails everything, so that a service can stop its own deploy. */
@@ -13,19 +14,13 @@ export class TrackRecord {
   /** This is called when the trouble begins or ends. */
   onChange = ignore;
   readonly #failed = new Set<string>();
-  readonly #limit: number;
   #hasLasted = false;
-
-  /** The shards are zero unless they are declared. */
-  constructor(shards: number) {
-    this.#limit = Math.min(shards || Infinity, FAILED_ITEMS_MAX);
-  }
 
   onFailed(key: string, error: string): void {
     if (this.#hasLasted) return;
-    if (this.#failed.size < this.#limit) this.#failed.add(key);
-    if (this.#failed.size < this.#limit) return;
-    this.#set(`its worker has failed ${this.#limit} or more items and kept none; the last error, of ${quoted(key)}, is: ${error}`);
+    if (this.#failed.size < FAILED_ITEMS_MAX) this.#failed.add(key);
+    if (this.#failed.size < FAILED_ITEMS_MAX) return;
+    this.#set(`its worker has failed ${FAILED_ITEMS_MAX} or more items and kept none; the last error, of ${quoted(key)}, is: ${error}`);
   }
 
   /** An item that lasts settles it for good, because a broken database would otherwise take every copy out of its load balancer. */

@@ -1,16 +1,15 @@
 """Decides from the fate of a worker's items whether its service may be ready. Any thread may read, and the IO thread writes."""
 from ._log import log
 
-# This many different items must have failed, unless the pool has fewer shards.
+# This many different items must have failed. The servers probe a worker only after as many, so with fewer it might never recover.
 FAILED_ITEMS_MIN = 3
 # An item has lasted once its function has run for this many seconds.
 LASTING_TIME = 10.0
 
 
 class ItemRecord:
-    def __init__(self, pool: str, shards: int) -> None:
+    def __init__(self, pool: str) -> None:
         self._pool = pool
-        self._failed_min = min(FAILED_ITEMS_MIN, shards or FAILED_ITEMS_MIN)
         self._failed: set[str] = set()
         self._has_lasted = False
         # What the service waits for, or empty if the items do not keep it from being ready.
@@ -21,7 +20,7 @@ class ItemRecord:
         if self._has_lasted:
             return
         self._failed.add(item)
-        if len(self._failed) >= self._failed_min:
+        if len(self._failed) >= FAILED_ITEMS_MIN:
             was_ready = not self.awaited
             self.awaited = f"an item of the pool {self._pool!r} to last ({len(self._failed)} failed, most recently {item!r}: {error})"
             if was_ready:

@@ -17,6 +17,7 @@ from ._work import StartWork, Work
 
 # A worker that ends waits this many seconds for prepare() and discard(). They hold nothing, so they are then left running.
 END_TIMEOUT = 5.0
+UNPREPARED = "it was not prepared before its offer ended, as at the pool's prepare timeout"
 
 
 @dataclass(frozen=True)
@@ -102,6 +103,7 @@ class Preparer:
         """The items that the same message grants must have been taken before."""
         for offer in items.get("withdrawn", ()):
             if self._is_open(offer):
+                self._fail_if_preparing(offer["item"])
                 self._withdraw(offer["item"])
         offered = {offer["item"]: offer for offer in items.get("offered", ())}
         if items.get("whole"):
@@ -109,6 +111,9 @@ class Preparer:
                 self._withdraw(item)
         for item, offer in offered.items():
             if not self._is_open(offer):
+                # A full list follows a broken connection, which is not the release's fault.
+                if item in self._offers and not items.get("whole"):
+                    self._fail_if_preparing(item)
                 self._withdraw(item)
                 number, preparation = int_field(offer, "token"), Preparation(self, offer)
                 self._offers[item] = (number, preparation, spawn(self._answer(item, number, preparation)))
@@ -131,6 +136,12 @@ class Preparer:
 
     def _is_open(self, offer: Message) -> bool:
         return offer["item"] in self._offers and self._offers[offer["item"]][0] == int_field(offer, "token")
+
+    def _fail_if_preparing(self, item: str) -> None:
+        """Without this, a release that hangs in preparing would stay ready."""
+        if not self._offers[item][1].task.done():
+            log.warning("Conclave: preparing '%s/%s' has failed: %s", self.pool, item, UNPREPARED)
+            self.on_failed(item, UNPREPARED)
 
     def _withdraw(self, item: str) -> None:
         if preparation := self.take(item):

@@ -172,7 +172,7 @@ class BaseService(abc.ABC):
     def is_ready(self) -> bool:
         """This is true once all parts are declared and registered, until the service stops or fails. An outage does not take it back.
 
-        It is false while a pool's worker has failed three different items, or all of fewer shards, and none has yet lasted 10 seconds.
+        It is false while a pool's worker has failed three different items, and none has yet lasted 10 seconds.
         """
         run = self._run
         return run is not None and not run.is_stopping and not run.awaited()
@@ -227,7 +227,7 @@ class BaseService(abc.ABC):
 
         async def part(function: Function, run: Run) -> None:
             if await run.unless_stopped(declare_pool(run, pool, shards, _pool_settings(delay, rejoin, prepare_timeout, start_wait))):
-                run.item_records[pool] = ItemRecord(pool, shards)
+                run.item_records[pool] = ItemRecord(pool)
                 room = min(max(shards, DEFAULT_CAPACITY), _limits.ITEMS_PER_WORKER_MAX) if capacity is None else capacity
                 if 0 < room < shards:
                     log.warning("Conclave: the %d shards of %r need %d copies with a capacity of %d", shards, pool,

@@ -194,7 +194,7 @@ public final class ConclaveClient implements AutoCloseable {
   }
 
   private <P> Worker startServing(String pool, PoolOptions options, Preparer<P> preparer, PreparedWork<? super P> work) {
-    return new PoolRunner<P>(engine, pool, options, new TrackRecord(pool, 0, trouble -> {}), preparer, work).start();
+    return new PoolRunner<P>(engine, pool, options, new TrackRecord(pool, trouble -> {}), preparer, work).start();
   }
 
   /** Begins to follow the owners of a pool's items. Make one router for a pool, and share it. */

@@ -346,8 +346,7 @@ public final class ConclaveService implements AutoCloseable {
 
   /**
    * Returns true once all parts are declared and registered, until the service stops or fails. It needs no term, item or task, and an
-   * outage does not take it back. It is false while a pool's worker has failed three items, or all shards,
-   * and has never kept one for 10 seconds.
+   * outage does not take it back. It is false while a pool's worker has failed three items, and has never kept one for 10 seconds.
    */
   public boolean isReady() {
     ServiceRun run = latest;

@@ -2,6 +2,7 @@ package conclave.client;
 
 import static conclave.client.runtime.Threads.LOG;
 import static java.lang.System.Logger.Level.ERROR;
+import static java.lang.System.Logger.Level.WARNING;
 
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Threads;
@@ -20,6 +21,8 @@ import java.util.stream.Collectors;
 final class Offers<P> {
   /** A worker that ends waits this many seconds for cancelled preparations and for the discarding of their values. */
   private static final double END_TIMEOUT = 1;
+
+  private static final String UNPREPARED = "it was not prepared before its offer ended, as at the pool's prepare timeout";
 
   private record Open<P>(long number, Preparation<P> preparation) {}
 
@@ -60,6 +63,7 @@ final class Offers<P> {
   void onItems(Message items) {
     for (Message ended : items.messages("withdrawn")) {
       if (isOpen(ended)) {
+        failIfPreparing(ended.text("item"));
         withdraw(ended.text("item"));
       }
     }
@@ -71,6 +75,10 @@ final class Offers<P> {
     for (Message offer : offered) {
       if (!isOpen(offer) && !runner.isDraining) {
         String item = offer.text("item");
+        // A full list follows a broken connection, which is not the release's fault.
+        if (!items.flag("whole")) {
+          failIfPreparing(item);
+        }
         withdraw(item);
         Preparation<P> preparation = start(item, () -> runner.valueOf(runner.pool + "/" + item, offer));
         open.put(item, new Open<>(offer.number("token"), preparation));
@@ -121,6 +129,14 @@ final class Offers<P> {
   private boolean isOpen(Message offer) {
     Open<P> known = open.get(offer.text("item"));
     return known != null && known.number() == offer.number("token");
+  }
+
+  /** Without this, a release that hangs in preparing would stay ready. */
+  private void failIfPreparing(String item) {
+    if (open.containsKey(item) && !open.get(item).preparation().result.isDone()) {
+      LOG.log(WARNING, "Conclave: preparing '" + runner.pool + "/" + item + "' has failed: " + UNPREPARED);
+      runner.trackRecord.onFailed(item, UNPREPARED);
+    }
   }
 
   private void withdraw(String item) {

@@ -238,7 +238,7 @@ final class ServiceRun {
       int copies = (shards + room - 1) / room;
       LOG.log(WARNING, "Conclave: the " + shards + " shards of '" + pool + "' need " + copies + " copies with a capacity of " + room);
     }
-    TrackRecord trackRecord = new TrackRecord(pool, shards, trouble -> LOG.log(WARNING, "Conclave: the service is not ready: " + trouble));
+    TrackRecord trackRecord = new TrackRecord(pool, trouble -> LOG.log(WARNING, "Conclave: the service is not ready: " + trouble));
     trackRecords.add(trackRecord);
     PreparedWork<P> wrapped = (item, prepared) -> this.<Item>wrap(pool, same -> work.run(same, prepared)).run(item);
     await(startUnlessStopping(() -> {

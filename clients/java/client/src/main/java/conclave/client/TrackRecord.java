@@ -9,20 +9,18 @@ final class TrackRecord {
   /** An item has lasted once its work has run for this many seconds. */
   static final double LASTING = 10;
 
+  /** The servers probe a worker only after as many failures, so with fewer it might never recover. */
   private static final int FAILED_ITEMS_MAX = 3;
 
   private final String pool;
-  private final int limit;
   private final Consumer<String> onTrouble;
   private final Set<String> failed = new HashSet<>();
   private boolean hasLasted;
   private volatile String trouble = "";
 
-  /** The shards are zero unless they are declared. */
-  TrackRecord(String pool, int shards, Consumer<String> onTrouble) {
+  TrackRecord(String pool, Consumer<String> onTrouble) {
     this.pool = pool;
     this.onTrouble = onTrouble;
-    limit = shards == 0 ? FAILED_ITEMS_MAX : Math.min(shards, FAILED_ITEMS_MAX);
   }
 
   /** Returns why the worker is not ready, or an empty text. */
@@ -34,10 +32,10 @@ final class TrackRecord {
     if (hasLasted) {
       return;
     }
-    boolean isNews = failed.size() < limit && failed.add(item);
-    if (failed.size() == limit) {
-      trouble = "the worker of the pool '" + pool + "' has failed " + limit + " or more items and kept none; the last error, of '" + item
-          + "', is: " + error;
+    boolean isNews = failed.size() < FAILED_ITEMS_MAX && failed.add(item);
+    if (failed.size() == FAILED_ITEMS_MAX) {
+      trouble = "the worker of the pool '" + pool + "' has failed " + FAILED_ITEMS_MAX
+          + " or more items and kept none; the last error, of '" + item + "', is: " + error;
       if (isNews) {
         onTrouble.accept(trouble);
       }

@@ -97,14 +97,13 @@ class PreparingTest {
   }
 
   @Test
-  void aServiceThatFailsItsOnlyShardSaysWhyItIsNotReady() throws Exception {
+  void aServiceThatFailsThreeItemsSaysWhyItIsNotReady() throws Exception {
     try (ConclaveService service = new ConclaveService(conclave.builder())) {
-      service.declarePool("broken", 1, Pools.Settings.none()).serve("broken", item -> {
-        seen.add("called");
+      service.declarePool("broken", 3, Pools.Settings.none()).serve("broken", item -> {
+        seen.add(item.name());
         throw new IllegalStateException("no such bucket");
       }).start();
-      next(seen);
-      next(seen);
+      eventually(() -> seen.containsAll(List.of("0", "1", "2")) && !service.isReady());
       String message = assertFails(NotAppliedException.class, "TIMED_OUT", () -> service.awaitReady(Duration.ZERO)).getMessage();
       assertTrue(message.contains("no such bucket"), message);
       assertTrue(service.isHealthy());
