@@ -47,7 +47,8 @@ class FamilyScenario(Scenario):
 
     def queues(self):
         prefix = f"{self.name}/"
-        return {each["name"].removeprefix(prefix): each for each in self.ask("queue/list").get("queues", ()) if each["name"].startswith(prefix)}
+        queues = self.ask("queue/list").get("queues", ())
+        return {each["name"].removeprefix(prefix): each for each in queues if each["name"].startswith(prefix)}
 
     def result(self, job, task):
         outcome = self.ended(job, task)
@@ -168,9 +169,10 @@ class Families(FamilyScenario):
         driver = self.work(self.driver())
         self.call(driver, "call_job", job="waiter", task="patient")
         wait_until("it has waited for 18 s", lambda: int(self.show("waiter", "patient").get("for_ms", 0)) > 18_000)
+        other.drain()
+        wait_until("it waits for a replacement", lambda: int(self.show("waiter", "patient").get("for_ms", 0)) > 21_000)
         self.ask("queue/cancel", queue=f"{self.name}/waiter", task="patient")
         other.unlock()
-        other.drain()
         other.expect("returned")
         self.stop(driver)
 

@@ -21,6 +21,8 @@ type resultWaits struct {
 	mu      sync.Mutex
 	byTask  map[*Task]int
 	movedAt clock.Instant // when a wait last began or ended, or found that its task needs no slot here
+
+	sawOthersAt clock.Instant // when an awaited queue last had another worker
 }
 
 // A resultWait is nil if it cannot be part of a deadlock.
@@ -72,7 +74,11 @@ func (w *resultWait) check(awaited taskAnswer) error {
 	if !wasStuck || !w.wasStuck {
 		w.movedAt = clock.Now()
 	}
-	if stuckFor := clock.Now() - w.movedAt; stuckFor < deadlockAfter || (awaited.Workers > 1 && stuckFor < deadlockAfterBesideOthers) {
+	if awaited.Workers > 1 {
+		w.sawOthersAt = clock.Now()
+	}
+	// In a deploy, the replacement of a worker that has just left needs its time too.
+	if now := clock.Now(); now-max(w.movedAt, w.sawOthersAt) < deadlockAfter && now-w.movedAt < deadlockAfterBesideOthers {
 		return nil
 	}
 	w.movedAt = clock.Now()

@@ -3,7 +3,6 @@ package conclave
 import (
 	"bytes"
 	"context"
-	"strings"
 	"time"
 
 	"conclave.example/conclave/internal/limits"
@@ -139,8 +138,8 @@ func (s Store) sendEnqueue(ctx context.Context, kind string, body any) (wire.Ans
 	case own == nil || own.Kind != ErrRejected:
 	case own.Reason == "GUARD_FAILED" && s.guard != nil:
 		err = s.guard.refusal()
-	case kind == "enqueue_after" && strings.HasSuffix(own.Message, "the request is empty"): // It has skipped the unknown operation.
-		err = newError(ErrRejected, "NOT_YET", "the server is too old for tasks that wait for others; upgrade all servers of the cluster")
+	case kind == "enqueue_after" && own.Reason == "INVALID_REQUEST": // On a stream, that is also how an unknown operation is refused.
+		err = newError(ErrRejected, "INVALID_REQUEST", "%s; if a server is still of version 0.7, upgrade it", own.Message)
 	}
 	return answer, err
 }

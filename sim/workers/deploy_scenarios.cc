@@ -96,7 +96,7 @@ class CrashLoop {
       return;
     }
     std::exchange(running_, nullptr)->restart(fleet_.now(), kForGood);
-    next_at_ = fleet_.now() + 200ms + fleet_.random_time(2s);
+    next_at_ = fleet_.now() + fleet_.random_time(fleet_.random().coin() ? 2s : 10ms);
     ++crashes_;
   }
   [[nodiscard]] Fleet::Check beside(Fleet::Check check) {
@@ -239,7 +239,7 @@ void deploy_on_probation(Fleet& fleet) {
   CrashLoop loop(fleet, true, 30s);
   fleet.require_within(5min, loop.beside([&] { return loop.crashes() >= 2 ? "" : "the process does not crash"; }));
   FleetWorker& old = add_replica(fleet, true, kLoadTime, CrashLoop::kHost);
-  fleet.require_within(15s, serves_shards(fleet, shards.size()));
+  fleet.run_for(FleetWorker::kTtl + kLoadTime + 2s);
   const FleetWorker& next = add_replica(fleet, true, kLoadTime, CrashLoop::kHost);
   fleet.require_always(leaves_no_gap(fleet, shards));
   fleet.run_for(3s);

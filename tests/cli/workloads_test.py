@@ -26,11 +26,12 @@ class Workloads(shell.Shell):
         self.root = {"cert": self.tls.path("client-root.pem"), "key": self.tls.path("client-root.key")}
         (self.directory / "password").write_text("a long root password")
         wait_until("the namespace is created", lambda: self.call_as(self.root, "namespace", "create", "payments").returncode == OK)
-        for command in ("user", "add", USER, "--namespace", "payments", "--no-password"), ("auth", "init", "--new-password-file", "password"):
+        for command in (("user", "add", USER, "--namespace", "payments", "--no-password"),
+                        ("auth", "init", "--new-password-file", "password")):
             self.assertEqual(self.call_as(self.root, *command).returncode, OK)
 
     def call_as(self, files, *arguments):
-        return self.run_command(CONCLAVE, *arguments, "--cert", str(files["cert"]), "--key", str(files["key"]), "--timeout", "2s", code=None)
+        return self.run_command(CONCLAVE, *arguments, "--cert", files["cert"], "--key", files["key"], "--timeout", "2s", code=None)
 
     def may_write(self, files):
         """Returns the teams whose keys it may write."""

@@ -388,8 +388,8 @@ class Commands:
         if name not in self.routers:
             self.routers[name] = self.client.route(name)
         owner = await result_of(self.routers[name].owner(shard if item is None else item, wait=wait_ms / 1000, after=after))
-        owner = owner or conclave.Owner("", b"", 0)
-        tell("owner", name, worker=owner.worker, address=owner.address.decode(), token=owner.token)
+        owner = owner or conclave.Owner("", "", 0)
+        tell("owner", name, worker=owner.worker, address=owner.address, token=owner.token)
 
     async def work(self, name, _, at_once=1):
         async def run(task):

@@ -96,7 +96,7 @@ def test_a_long_list_keeps_all_its_offers():
     assert update.items["offered"] == [{"item": "a"}, {"item": "b"}]
 
 
-def test_a_service_says_why_it_is_not_ready_and_stays_ready_once_an_item_has_lasted(site, client, monkeypatch):
+def test_a_service_says_why_it_is_not_ready_and_stays_ready_once_an_item_has_lasted(site, client, monkeypatch, caplog):
     monkeypatch.setattr("conclave._workers.LASTING_TIME", 0.5)
     is_repaired, failures = threading.Event(), []
     service = conclave.Service()
@@ -109,7 +109,7 @@ def test_a_service_says_why_it_is_not_ready_and_stays_ready_once_an_item_has_las
         raise OSError("no such bucket")
 
     with service:
-        eventually(lambda: failures and not service.is_ready)
+        eventually(lambda: "the service is not ready" in caplog.text and not service.is_ready)
         with raises(conclave.NotApplied, "TIMED_OUT", match="pool 'p'.*no such bucket"):
             service.wait_until_ready(0)
         is_repaired.set()

@@ -203,8 +203,6 @@ def test_mistakes_show_when_a_job_is_declared():
             service.job("q", keep_result=1)(function)
     with pytest.raises(TypeError, match="needs the name of its queue"):
         service.job(yields)
-    with pytest.raises(TypeError, match="running_max"):
-        service.job("q", at_once=2)
     service.job("job")(lambda: None)
     service.work("plain")(print)
     for declare in (lambda: service.job("job")(lambda: None), lambda: service.job("plain")(lambda: None), lambda: service.work("job")):

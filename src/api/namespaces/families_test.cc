@@ -151,6 +151,27 @@ TEST_F(FamiliesTest, AChildsChildDoesNotStandInForOneThatWentBeforeTheParentCame
   EXPECT_EQ(outcomes(), "=1 =2 MISSING");
 }
 
+TEST_F(FamiliesTest, ARetriedParentMissesAChildsChildWhoseResultHasExpired) {
+  ASSERT_EQ(ask("Update", "name: 'a/parts' settings { keep_result_ms: 30000 }"), "OK");
+  ASSERT_EQ(ask("Update", "name: 'a/wholes' settings { keep_result_ms: 1000 }"), "OK");
+  for (const bool does_child_die : {false, true}) {
+    ASSERT_EQ(enqueue("a/parts", "f:0", "delay_ms: 20000"), "OK");
+    ASSERT_EQ(enqueue_parent("name: 'a/parts/f:' count: 1"), "OK");
+    ASSERT_EQ(enqueue("a/parts", "f:0:more"), "OK");
+    finish_child("2");
+    cluster_.advance(20s);
+    if (!does_child_die) finish_child("1");
+    kill(does_child_die ? "a/parts" : "a/wholes");
+    cluster_.advance(20s);
+    if (does_child_die) {
+      ASSERT_EQ(ask("Retry", "queue: 'a/parts'"), "OK");
+      finish_child("1");
+    }
+    ASSERT_EQ(ask("Retry", "queue: 'a/wholes'"), "OK");
+    EXPECT_TRUE(parent().error().contains("1 of the awaited tasks")) << does_child_die << parent().ShortDebugString();
+  }
+}
+
 TEST_F(FamiliesTest, ADeadParentsResultsGiveWayToLiveTasks) {
   limit_ann("stored_bytes: 400000");
   ASSERT_EQ(ask("Update", "name: 'a/wholes' settings { keep_result_ms: 3600000 }"), "OK");

@@ -64,7 +64,7 @@ TEST_F(MoveCallsTest, BadFactsAreRefused) {
   call_expecting_ok("", kPoolsCreate, "name: 'a/p'");
   for (const char* const fact :
        {"name: 'a/q' task: 't'", "name: 'a/q' task: 'absent' due_in_ms: 1", "name: 'a/q' task: 'x/y' done_for_ms: 1",
-        "name: 'a/q' task: 't' due_in_ms: 2592000001", "name: 'a/q' task: 't' failures { attempts: 1001 }",
+        "name: 'a/q' task: 't' due_in_ms: 34560000001", "name: 'a/q' task: 't' failures { attempts: 1001 }",
         "name: 'a/p' queue {}", "name: 'a/q' queue { attempts: 0 }", "name: 'a/r' pool { ends: true }", "queue {}"}) {
     EXPECT_EQ(import_facts(fmt::format("facts {{ {} }}", fact)), "INVALID_REQUEST") << fact;
   }

@@ -24,6 +24,8 @@ namespace {
 constexpr Duration kProbationMin = std::chrono::seconds(5);
 // A healthy worker beside one that keeps crashing has its share within two minutes.
 constexpr Duration kProbationMax = std::chrono::seconds(100);
+// A supervisor may start the next process before the second crash is known.
+constexpr Duration kTimeToNoticeCrash = std::chrono::seconds(1);
 constexpr Duration kTrialTime = std::chrono::seconds(5);
 // This outlasts a supervisor's longest back-off.
 constexpr Duration kCrashMemory = std::chrono::minutes(15);
@@ -76,6 +78,7 @@ std::map<LeaseId, Planner::Probation> Planner::probations(Instant now) const {
       ++predecessors;
       if (crash.life < kProbationMax) longest_life = std::max(longest_life.value_or(crash.life), crash.life);
     }
+    if (predecessors > 0) probation.ends_at = std::max(probation.ends_at, member.joined_at + kTimeToNoticeCrash);
     if (predecessors > 1 && longest_life) {
       probation.ends_at = std::min(quick_end + (2 * *longest_life) + kTrialTime, member.joined_at + kProbationMax);
       probation.trial_at = probation.ends_at - kTrialTime;
@@ -106,7 +109,7 @@ void Planner::review_probations(Instant now) {
   for (const auto& [lease, probation] : current) {
     workers_on_probation_.insert(lease);
     set_limit(lease, now < probation.trial_at ? 0 : 1);
-    plan_again_at(now < probation.trial_at ? probation.trial_at : probation.ends_at);
+    plan_again_at(now < probation.trial_at ? std::min(probation.trial_at, probation.ends_at) : probation.ends_at);
   }
 }
 

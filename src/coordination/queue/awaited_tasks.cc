@@ -216,6 +216,20 @@ AwaitedTasks::Verdict AwaitedTasks::verdict_on(const v1::After& after) const {
   return {.may_run = error.empty(), .error = std::move(error)};
 }
 
+bool AwaitedTasks::expect_counted_tasks(v1::After& after) const {
+  bool has_grown = false;
+  for (v1::Awaited& each : *after.mutable_awaited()) {
+    const auto found = awaited_.find(each.name());
+    if (found == awaited_.end() || found->second.stage != Awaited::Stage::kCounted) continue;
+    if (!AwaitedName(each.name()).is_prefix() ||
+        found->second.ended.all <= std::max<uint64_t>(each.present(), each.count()))
+      continue;
+    each.set_present(static_cast<decltype(each.present())>(found->second.ended.all));
+    has_grown = true;
+  }
+  return has_grown;
+}
+
 AwaitedTasks::Need AwaitedTasks::need_for_results(const keyspace::View& view, const Awaited& awaited) {
   Need need = awaited.parents.size() > kParentsConsultedMax ? Need::kOfWaitingParent : Need::kNone;
   for (const std::string& record_key : awaited.parents | std::views::take(kParentsConsultedMax)) {

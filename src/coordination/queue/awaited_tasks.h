@@ -53,6 +53,9 @@ class AwaitedTasks {
     std::string error;  // set if the task must die
   };
   [[nodiscard]] Verdict verdict_on(const v1::After& after) const;
+  // Adds the tasks that children have enqueued meanwhile to those that the parent expects. Otherwise a parent that is
+  // retried after their records have expired would run without them. Returns whether there were any.
+  [[nodiscard]] bool expect_counted_tasks(v1::After& after) const;
   // Returns whether the task's end record must be kept. A dead parent needs it while it has an end record itself, so
   // that it can be retried.
   [[nodiscard]] bool is_awaited(const keyspace::View& view, const TaskName& name) const;

@@ -45,7 +45,7 @@ bool Queues::admit_parent(const Choice& choice, Command& out) {
   const std::string& queue = choice.queue->first;
   const std::string name = choice.task->name;
   const std::optional<keyspace::KeyValue> task = find_item(out.view, queue, name);
-  const std::optional<v1::After> after = task ? after_of(out.view, queue, *task) : std::nullopt;
+  std::optional<v1::After> after = task ? after_of(out.view, queue, *task) : std::nullopt;
   if (!after) return true;
   if (!awaited_.verdict_on(*after).may_run) {
     refresh_task(out.view, {.queue = queue, .task = name});
@@ -53,6 +53,8 @@ bool Queues::admit_parent(const Choice& choice, Command& out) {
     return false;
   }
   REACHED(queue_parent_started);
+  if (awaited_.expect_counted_tasks(*after))
+    add_after({.queue = queue, .task = name}, *after, out.builder.if_mod_revision(task->key, task->mod));
   for (const v1::Awaited& awaited : after->awaited()) AwaitedName(awaited.name()).require_finished(out.builder);
   return true;
 }
@@ -78,7 +80,7 @@ bool Queues::try_to_bury(const TaskName& name, Command& out) {
   const std::optional<keyspace::KeyValue> task = find_item(out.view, name.queue, name.task);
   if (found == queues_.end() || !task || !found->second.blocked.contains({task->create, std::string(name.task)}))
     return true;
-  const v1::After after = after_of(out.view, name.queue, *task).value_or(v1::After());
+  v1::After after = after_of(out.view, name.queue, *task).value_or(v1::After());
   TaskRecord record{.attempts = task_record(out.view, name.queue, *task).attempts,
                     .error = awaited_.verdict_on(after).error};
   if (record.error.empty()) return true;
@@ -90,6 +92,8 @@ bool Queues::try_to_bury(const TaskName& name, Command& out) {
   const uint64_t keep_ms = keep_ms_of_end(out.view, name.queue, found->second.settings, *task, record.error.size());
   if (!add_dead_letter(out.view, name.queue, *task, record, keep_ms, out.runs, out.builder)) return false;
   REACHED(queue_parent_buried);
+  if (awaited_.expect_counted_tasks(after))
+    add_after({.queue = dead_letter_queue_name(name.queue), .task = name.task}, after, out.builder);
   out.builder.if_mod_revision(task->key, task->mod)
       .if_create_revision(ownership_key(name.queue, name.task), Revision());
   // An operator who has just retried the failed task has saved its parent.

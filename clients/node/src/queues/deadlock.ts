@@ -49,6 +49,8 @@ export class ResultWaits {
   readonly #waits = new Set<{ task: Task; isStuck: boolean }>();
   /** When a wait last began or ended, or found that its task needs no slot here. */
   #movedAt = 0;
+  /** When an awaited queue last had another worker. In a deploy, the replacement of one that has just left needs its time too. */
+  #sawOthersAt = 0;
   readonly #running = new AsyncLocalStorage<Task>();
   #isAwaited = false;
   #starts = { second: 0, count: 0, countBefore: 0 };
@@ -91,7 +93,9 @@ export class ResultWaits {
         const wasStuck = wait.isStuck;
         wait.isStuck = state === "WAITING" || (state === "RUNNING" && this.worker.holdsBack(`${queue}/${name}`));
         if (!wasStuck || !wait.isStuck) restart();
-        if (now() - this.#movedAt < (Number(workers) > 1 ? DEADLOCK_BESIDE_OTHERS_MS : DEADLOCK_AFTER_MS)) return;
+        if (Number(workers) > 1) this.#sawOthersAt = now();
+        const aloneForMs = now() - Math.max(this.#movedAt, this.#sawOthersAt);
+        if (aloneForMs < DEADLOCK_AFTER_MS && now() - this.#movedAt < DEADLOCK_BESIDE_OTHERS_MS) return;
         restart();
         // A wait that has outlived its task has no slot.
         const waiters = new Set([...this.#waits].map(each => each.task).filter(each => !tenureOf(each).mustStop()));

@@ -153,9 +153,9 @@ export async function sendTasks(
     return part.tasks.map(({ task }, index) => ({ name: task, status: (enqueued?.results?.[index] ?? "ENQUEUED") as EnqueueStatus }));
   } catch (error) {
     if (!(error instanceof Rejected)) throw error;
-    // Such a server has skipped the operation that it does not know.
-    if (awaits && error.message.endsWith("the request is empty"))
-      throw new Rejected("NOT_YET", "the server is too old for tasks that wait for others; upgrade all servers of the cluster");
+    // On a stream, this is also how a server refuses an operation that it does not know.
+    if (awaits && error.reason === "INVALID_REQUEST")
+      throw new Rejected("INVALID_REQUEST", `${error.message}; if a server is still of version 0.7, upgrade it`);
     throw guard && error.reason === "GUARD_FAILED" ? guard.refusal() : error;
   }
 }

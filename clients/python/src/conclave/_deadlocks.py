@@ -41,6 +41,8 @@ class DeadlockWatch:
         # The waits whose tasks are not on their way anywhere else, by their slots.
         self._stuck: dict[Slot, set[object]] = {}
         self._since = 0.0
+        # When an awaited queue last had another worker. In a deploy, the replacement of one that has just left needs its time too.
+        self._saw_others_at = 0.0
 
     def observe(self, wait: object, slot: Slot, queue: str, task: Message | None) -> None:
         """Takes the awaited task's description, or None if that is unknown or the wait is over. Raises to end this wait."""
@@ -59,7 +61,9 @@ class DeadlockWatch:
         if slot not in self._stuck:
             self._since = now()
         self._stuck.setdefault(slot, set()).add(wait)
-        if now() < self._since + (PATIENCE_BESIDE_OTHERS if int_field(task, "workers") > 1 else PATIENCE):
+        if int_field(task, "workers") > 1:
+            self._saw_others_at = now()
+        if now() < min(max(self._since, self._saw_others_at) + PATIENCE, self._since + PATIENCE_BESIDE_OTHERS):
             return
         # A function that was left running after its time limit has no slot any more.
         running = [each.grant.task_key for each in self._stuck if not each.grant.loss()]

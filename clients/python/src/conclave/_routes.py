@@ -20,7 +20,7 @@ class Owner:
     """The worker that owns an item, with the address that it has published and the item's fencing token."""
 
     worker: str
-    address: bytes
+    address: str
     token: int
 
 
@@ -99,7 +99,9 @@ class Routes:
                 name = value.partition(b" ")[0].decode()
                 # Another process may have taken the worker's name, and does not have its items.
                 worker = self._workers.members.get(name)
-                return Owner(name, worker[0], token) if worker and worker[1] == session and token > lookup.after else None
+                if worker and worker[1] == session and token > lookup.after:
+                    return Owner(name, worker[0].decode(errors="surrogateescape"), token)
+                return None
         return None
 
     async def wait(self, lookup: Lookup) -> Owner | None:

@@ -138,22 +138,24 @@ public final class Batch {
     if (listed.size() == 1 && !tasks.get(0).isNamed && grant == null && !listed.get(0).has("headers") && !needsAfter) {
       Message body = listed.get(0).set("queue", queue);
       String series = tasks.get(0).name + " " + (call >>> Integer.SIZE);
-      return new Enqueueing(all -> all.submitMergeable(body, series), listed, null);
+      return new Enqueueing(all -> all.submitMergeable(body, series), listed, null, false);
     }
     Message body = Message.of("queue", queue, "tasks", listed, "if_absent", conditions.ifAbsent(),
         "unique_for_ms", conditions.uniqueForMillis(), "guards", grant == null ? List.of() : grant.keyGuards());
     String kind = needsAfter ? "enqueue_after" : "enqueue_many";
-    return listed.isEmpty() ? waker -> List.of() : new Enqueueing(all -> all.submit(kind, body), listed, grant);
+    return listed.isEmpty() ? waker -> List.of() : new Enqueueing(all -> all.submit(kind, body), listed, grant, needsAfter);
   }
 
   private final class Enqueueing implements Steps<List<Enqueued>> {
     private final Function<Operations, Operation> submit;
     private final List<Message> listed;
     private final Grant grant;
+    private final boolean needsAfter;
     private double startedAt = Clock.NEVER;
     private Steps<Message> attempt;
 
-    Enqueueing(Function<Operations, Operation> submit, List<Message> listed, Grant grant) {
+    Enqueueing(Function<Operations, Operation> submit, List<Message> listed, Grant grant, boolean needsAfter) {
+      this.needsAfter = needsAfter;
       this.submit = submit;
       this.listed = listed;
       this.grant = grant;
@@ -170,10 +172,9 @@ public final class Batch {
           Message answer = attempt.step(waker);
           return answer == null ? null : resultsOf(listed, answer);
         } catch (RejectedException refusal) {
-          // On a stream, this is how a server refuses an operation that it does not know.
-          if (refusal.reason().equals("INVALID_REQUEST") && refusal.detail().equals("the request is empty")) {
-            throw new RejectedException("NOT_YET",
-                "the server is too old for tasks that wait for others; upgrade all servers of the cluster");
+          // On a stream, this is also how a server refuses an operation that it does not know.
+          if (refusal.reason().equals("INVALID_REQUEST") && needsAfter) {
+            throw new RejectedException("INVALID_REQUEST", refusal.detail() + "; if a server is still of version 0.7, upgrade it");
           }
           throw grant != null && refusal.reason().equals("GUARD_FAILED") ? grant.refusal() : refusal;
         } catch (LostException | NotAppliedException error) {

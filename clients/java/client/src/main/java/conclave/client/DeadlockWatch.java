@@ -27,6 +27,8 @@ final class DeadlockWatch {
   private final Set<ResultWait> hopeful = new HashSet<>();
   /** When a wait last began, ended or was hopeful. */
   private double changedAt;
+  /** When an awaited queue last had another worker. In a deploy, the replacement of one that has just left needs its time too. */
+  private double sawOthersAt;
 
   DeadlockWatch(QueueRunner runner, List<String> queues) {
     this.runner = runner;
@@ -69,7 +71,6 @@ final class DeadlockWatch {
       Unit here = state.equals("RUNNING") ? runner.unitOf(key) : null;
       // A task that runs in another slot of this worker is as stuck as that slot, whose own wait is then the one to fail.
       boolean isStuck = state.equals("WAITING") || here != null;
-      int patience = task.number("workers") > 1 ? PATIENCE_BESIDE_OTHERS : PATIENCE;
       synchronized (DeadlockWatch.this) {
         if (isLeft) {
           return;
@@ -79,8 +80,12 @@ final class DeadlockWatch {
         if (isNew || hasChanged) {
           changedAt = now();
         }
+        if (task.number("workers") > 1) {
+          sawOthersAt = now();
+        }
+        double failsAt = Math.min(Math.max(changedAt, sawOthersAt) + PATIENCE, changedAt + PATIENCE_BESIDE_OTHERS);
         boolean hasStarted = here != null && here.thread != null;
-        if (hasStarted || !hopeful.isEmpty() || waits.size() < runner.options.capacity() || now() < changedAt + patience) {
+        if (hasStarted || !hopeful.isEmpty() || waits.size() < runner.options.capacity() || now() < failsAt) {
           return;
         }
         end(wait);
@@ -88,7 +93,7 @@ final class DeadlockWatch {
       // The reason comes first, because a task's error keeps only the beginning.
       throw new RejectedException("RESULT_WAIT_DEADLOCK", "RESULT_WAIT_DEADLOCK: '" + queue + "' waits for '" + key
           + "', which cannot start; use enqueueAll with `then`, or give the awaited job its own atOnce."
-          + " All slots of their worker have waited for such results for " + patience + " s");
+          + " All slots of their worker have waited for such results for at least " + PATIENCE + " s");
     }
 
     /** Forgets a wait that is over, or that has lost touch with the cluster. */
