@@ -72,7 +72,8 @@ void FamilyCheck::check_deaths(const keyspace::View& view) {
     for (const keyspace::KeyValue& dead : keys_with_prefix(view, item_key(queue, {}))) {
       const Family family = Family::of_parent(dead.value);
       const std::string error = coordination::task_record(view, queue, dead).error;
-      const bool may_die = family.is_disturbed() || (may_lack_record_.contains(family.name) && error.contains("left no record"));
+      const bool may_die =
+          family.is_disturbed() || (may_lack_record_.contains(family.name) && error.contains("left no record"));
       expect(may_die && !family.runs_after_failures, family, "has died without a reason: " + error);
       expect(error.contains(family.name + ':'), family, "has died of an error that names no child: " + error);
       expect(copies.contains(dead.value), family, "has died, and the queue for that has no copy");
@@ -100,7 +101,8 @@ void FamilyCheck::check_outcomes(const Family& family, const v1::OutcomeList& li
     if (std::ranges::count(task, ':') == 1) ++children;
     ++counts_[fmt::format("children read as {}", v1::AwaitedOutcome::Ending_Name(outcome.ending()))];
     const bool is_excused = outcome.ending() == v1::AwaitedOutcome::MISSING && may_lack_record_.contains(family.name);
-    expect(outcome.ending() == v1::AwaitedOutcome::DONE || may_see_failure || is_excused, family, "has read that " + outcome.error());
+    expect(outcome.ending() == v1::AwaitedOutcome::DONE || may_see_failure || is_excused, family,
+           "has read that " + outcome.error());
     if (outcome.ending() == v1::AwaitedOutcome::MISSING) continue;
     expect(task.starts_with(family.name + ':') && names.insert(task).second, family, "has read too much: " + task);
     // Only the first child is ever deleted by its worker's transaction.

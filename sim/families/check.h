@@ -7,7 +7,6 @@
 #include <set>
 #include <string>
 #include <utility>
-#include <utility>
 #include <vector>
 
 #include "conclave/v1/queue.pb.h"
@@ -59,8 +58,8 @@ class FamilyCheck {
 
   [[nodiscard]] const std::string& violation() const { return violation_; }
 
-  // A worker deletes its child by a transaction. If that worker's session ends before the leader has recorded the child's
-  // end, the child counts as missing.
+  // A worker deletes its child by a transaction. If that worker's session ends before the leader has recorded the
+  // child's end, the child counts as missing.
   void note_deletion(const std::string& child, LeaseId worker);
 
  private:
@@ -68,7 +67,7 @@ class FamilyCheck {
 
   const std::string space_;
   std::map<std::string, uint64_t>& counts_;
-  std::map<std::string, Revision> deaths_;  // only for the counts
+  std::map<std::string, Revision> deaths_;                  // only for the counts
   std::vector<std::pair<std::string, LeaseId>> deletions_;  // by family, while the worker's session lasts
   std::set<std::string> may_lack_record_;
   std::string violation_;

@@ -35,7 +35,7 @@ export const queueColumns = [
 	['Oldest', oldest, 'number', (queue) => toNumber(queue.oldest_ms)],
 	['Running', (queue) => quietZero(queue.running), 'number', (queue) => toNumber(queue.running)],
 	['Delayed', (queue) => quietZero(delayed(queue)), 'number', delayed],
-	['Blocked', (queue) => quietZero(queue.blocked), 'number', (queue) => toNumber(queue.blocked)],
+	['Blocked', (queue) => queue.blocked && count(queue.blocked), 'number', (queue) => toNumber(queue.blocked)],
 ];
 
 /** A queue and a task each take the whole page, because values and errors need the width. @type {Page} */

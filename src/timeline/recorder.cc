@@ -448,8 +448,9 @@ Recorder::Ending Recorder::ending_of_deleted(const Grant& grant, const Version& 
     const keyspace::KeyspaceView view(*keyspace_);
     const ByteView pool = name_of(grant.name);
     const ByteView item = last_part_of(grant.name);
+    // The error itself is left out, because a monitor may read the history, but not the pool's values.
     if (coordination::written_at(view, coordination::item_error_key(pool, item)) == view.index())
-      return {.cause = Cause::kFailed, .detail = coordination::find_item_error(view, pool, item)};
+      return {.cause = Cause::kFailed};
     const ByteView next = coordination::owner_value_of(event.previous->value()).next;
     if (!next.empty() && next != coordination::kNoNextOwner) {
       return {.cause = Cause::kHandedOver, .detail = fmt::format("to {}", next)};

@@ -86,6 +86,12 @@ class Deploys(shell.Shell):
         self.assertEqual(self.json("pool", "status", "p", code=FALSE)["pool"]["unserved"], {"OWNER_AWAY": "2"})
         self.assertEqual(metrics(self.server)['conclave_pool_items_unserved{pool="p",reason="owner_away"}'], 2)
 
+    def test_the_history_shows_a_failure_without_its_error(self):
+        self.conclave("pool", "create", "p", "--shards", "1")
+        self.serve("w", "--prepare", "exit 3")
+        wait_until("the item has failed", lambda: "failed" in self.conclave("history"))
+        self.assertNotIn("exit code", self.conclave("history"))
+
     def test_settings_have_limits(self):
         self.assertIn("at most 10m", self.refusal("pool", "set", "p", "--prepare-timeout", "11m", code=USAGE))
         self.assertIn("at most 1m", self.refusal("pool", "create", "q", "--start-wait", "2m", code=USAGE))

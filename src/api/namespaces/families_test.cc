@@ -21,8 +21,9 @@ class FamiliesTest : public testing::NamespacesFixture {
     EXPECT_EQ(ask("Create", "name: 'a/wholes' settings { keep_result_ms: 40000 }"), "OK");
   }
   void open_for(int64_t session, std::chrono::milliseconds ttl) {
-    call_expecting_ok("ann", "/conclave.v1.Sessions/Open",
-                      fmt::format("session: {} secret: '{}' ttl_ms: {}", session, secret_of(session), ttl.count()));
+    call_expecting_ok(
+        "ann", "/conclave.v1.Sessions/Open",
+        fmt::format("session: {} secret: '{}' ttl_ms: {}", session, testing::secret_of(session), ttl.count()));
   }
   static std::string path_of(const std::string& method) { return "/conclave.v1.Queues/" + method; }
   std::string ask(const std::string& method, const std::string& request) {

@@ -303,7 +303,7 @@ class PoolServer {
   Items offered_;  // until they are prepared; `token` is the offer's number
   std::set<std::string> prepared_;
   Items waiting_;
-  std::map<std::string, int64_t> running_;           // the token under which each command was started
+  std::map<std::string, int64_t> running_;  // the token under which each command was started
   Instant stop_all_at_ = kNever;
   bool was_signalled_ = false;
   bool is_draining_ = false;

@@ -75,7 +75,7 @@ class AwaitedTasks {
     Stage stage = Stage::kUnknown;
     std::string next_to_count;
     EndCount ended;
-    std::string failure;  // about the first task that has died or was cancelled
+    std::string failure;                     // about the first task that has died or was cancelled
     bool is_too_large = false;               // its waiting parents die, and dead ones keep no results
     std::set<std::string, KeyLess> parents;  // the keys of their records
   };

@@ -17,8 +17,8 @@ namespace {
 constexpr size_t kOutcomeBytesPerPage = size_t{1} << 20;
 
 struct OutcomesCursor {
-  uint64_t position = 0;  // in the task's list of awaited names
-  EndCount listed;        // of that name, which tells at its end how many are missing
+  uint64_t position = 0;                 // in the task's list of awaited names
+  EndCount listed;                       // of that name, which tells at its end how many are missing
   std::optional<uint64_t> missing_left;  // set once its records have been listed
   std::string next_task;
 };

@@ -241,6 +241,23 @@ pageTest('the search finds a part of the name of a queue, a pool or a lock', asy
   await expectRows(page, ['Kind', 'Name'], [['lock', 'invoice-run'], ['pool', 'voice-lines'], ['queue', 'eu/invoices']]);
 });
 
+pageTest('a blocked task is counted apart, and leads to what it awaits', async (page) => {
+  await cluster.call('/v1/queue/create', { name: 'pieces', settings: { keep_result_ms: HOUR_MS } });
+  await cluster.call('/v1/queue/create', { name: 'wholes', settings: { on_dead: 'failures' } });
+  for (const task of ['a:1', 'a:2']) await worker.enqueue('pieces', task);
+  const tasks = [{ task: 'whole', after: { awaited: [{ name: 'pieces/a:' }] } }];
+  await worker.call('/v1/queue/enqueue_after', { enqueue_after: { queue: 'wholes', tasks } });
+  await open(page, address({ name: 'wholes', state: 'blocked' }));
+  await expectFacts(panel(page, 'wholes'), { Blocked: '1', Delayed: '0' });
+  await expectFacts(panel(page, 'Settings'), { 'On dead': 'failures' });
+  await expectRows(panel(page, 'Tasks'), ['Task', 'State'], [['whole', 'blocked by 2 tasks']]);
+  await panel(page, 'Tasks').getByRole('link', { name: 'whole' }).click();
+  await expectRows(panel(page, 'Task whole'), ['Name or prefix', 'Unfinished', 'First of them'], [['pieces/a:', '2', 'a:1']]);
+  await expectSound(page);
+  await page.getByRole('link', { name: 'a:1' }).click();
+  await expectFacts(panel(page, 'Task a:1'), { Queue: 'pieces' });
+});
+
 // This comes last, because it turns access control on.
 pageTest('a monitor sees no error, value, header, stack trace or result', async (page) => {
   await cluster.call('/v3/auth/user/add', { name: 'olga', password: 'her password' });
@@ -264,21 +281,4 @@ pageTest('a monitor sees no error, value, header, stack trace or result', async 
     assert.equal(await page.getByLabel('Error contains').count(), 0);
   }
   assert.deepEqual(refused, []);
-});
-
-pageTest('a blocked task is counted apart, and leads to what it awaits', async (page) => {
-  await cluster.call('/v1/queue/create', { name: 'parts', settings: { keep_result_ms: HOUR_MS } });
-  await cluster.call('/v1/queue/create', { name: 'wholes', settings: { on_dead: 'failures' } });
-  for (const task of ['a:1', 'a:2']) await worker.enqueue('parts', task);
-  const tasks = [{ task: 'whole', after: { awaited: [{ name: 'parts/a:' }] } }];
-  await worker.call('/v1/queue/enqueue_after', { enqueue_after: { queue: 'wholes', tasks } });
-  await open(page, address({ name: 'wholes', state: 'blocked' }));
-  await expectFacts(panel(page, 'wholes'), { Blocked: '1', Delayed: '0' });
-  await expectFacts(panel(page, 'Settings'), { 'On dead': 'failures' });
-  await expectRows(panel(page, 'Tasks'), ['Task', 'State'], [['whole', 'blocked by 2 tasks']]);
-  await panel(page, 'Tasks').getByRole('link', { name: 'whole' }).click();
-  await expectRows(panel(page, 'Task whole'), ['Name or prefix', 'Unfinished', 'First of them'], [['parts/a:', '2', 'a:1']]);
-  await expectSound(page);
-  await page.getByRole('link', { name: 'a:1' }).click();
-  await expectFacts(panel(page, 'Task a:1'), { Queue: 'parts' });
 });
