@@ -203,13 +203,20 @@ class Workloads(IsolatedScenario):
         self.wait_for_features()
         user = "spiffe://corp.example/ns/payments/sa/checkout"
         self.enable_access_control()
-        self.ask("/v3/auth/user/add", name=user, options={"no_password": True})
-        self.ask("/v3/auth/user/grant", user=user, role="app")
+        for name in user, f"{user}-at-start":
+            self.ask("/v3/auth/user/add", name=name, options={"no_password": True})
+            self.ask("/v3/auth/user/grant", user=name, role="app")
 
+        # A driver can take longer to start than the short certificate lasts, so it starts with another.
         proxy = self.enterContext(Proxy(self.cluster.servers))
-        expires_at = time.time() + 8
-        files = authority.issue("pod", [user], until=expires_at)
+        files = authority.issue("pod", [f"{user}-at-start"])
         driver = self.driver(endpoints=proxy.endpoint, cacert=self.cluster.tls.path("ca.pem"), **files)
+        driver.insist_on_put(name="key")
+        self.ask("/v3/auth/user/delete", name=f"{user}-at-start")
+        expires_at = time.time() + 12
+        authority.issue("pod", [user], until=expires_at)
+        proxy.cut()
+        driver.insist_on_put(name="key")
         driver.lock()
         driver.expect("granted")
         authority.rotate_issuer()
