@@ -148,6 +148,8 @@ class OddKeys(unittest.TestCase):
         aims = dict.fromkeys(["name", "names", "group", "pool", "queue", "queues", "role", "user"], name)
         aims |= {"session": self.random.choice(SESSIONS), "ID": self.random.choice(LEASES), "key": self.random.choice(self.keys),
                  "secret": SECRET, "token": self.tokens.get(name, 1), "worker": "w", "member": "w", "task": "last", "item": "last"}
+        if message.name == "ExportFacts" and not odd_share:
+            return {"prefix": b"team/"}  # Nearly every odd prefix is refused.
         fields = {}
         for field in message.fields:
             # The server would dial a new member's address.
