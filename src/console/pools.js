@@ -144,7 +144,7 @@ function reasons(pool) {
 }
 
 /** @param {Item} item */
-function itemState({ worker, next, late, why, for_ms: waitMs, offered_to: offeredTo }) {
+function itemState({ next, late, why, for_ms: waitMs, offered_to: offeredTo }) {
 	if (why) return mark('warning', [WHY_UNSERVED[why] ?? why, waitMs && ` (${duration(waitMs)} left)`]);
 	if (!next) return offeredTo ? mark('note', `being prepared by ${offeredTo}`) : muted('assigned');
 	const text = next === '-' ? 'being recalled' : `moving to ${next}`;
