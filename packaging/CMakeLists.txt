@@ -29,7 +29,7 @@ install(DIRECTORY ${PROJECT_SOURCE_DIR}/docs ${PROJECT_SOURCE_DIR}/examples DEST
   PATTERN __pycache__ EXCLUDE)
 install(DIRECTORY ${PROJECT_SOURCE_DIR}/proto DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server FILES_MATCHING PATTERN *.proto)
 foreach(file README.md CHANGELOG.md SECURITY.md clients/conformance/README.md clients/go/example_test.go deploy/proxies/haproxy.cfg
-    deploy/proxies/nginx.conf src/client/include/conclave/kv.h)
+    deploy/proxies/nginx.conf deploy/team-alerts.yml src/client/include/conclave/kv.h)
   cmake_path(GET file PARENT_PATH folder)
   install(FILES ${PROJECT_SOURCE_DIR}/${file} DESTINATION ${CMAKE_INSTALL_DOCDIR}/${folder} COMPONENT server)
 endforeach()

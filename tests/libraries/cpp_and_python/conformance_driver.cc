@@ -508,7 +508,7 @@ class Driver {
     for (const auto& [name, offer] : std::exchange(items.preparing, {})) {
       if (!fails) {
         items.prepared.insert(name);
-        tell("prepared", pool + "/" + name);
+        tell("prepared", std::string(pool).append("/").append(name));
       }
       worker.prepared(offer, fails ? "as told" : "");
     }
