@@ -244,6 +244,7 @@ simulated_range(move move "--seeds;1-4;--seconds;60" "${move_range}")
 simulation(move.failure_before_an_abort move --seed 32 --seconds 120)
 simulation(move.twice move --seeds 1-2 --seconds 30 --twice)
 simulated_range(families families "--seeds;1-4;--seconds;60" "${families_range}")
+simulation(families.report_after_own_deletion families --seed 17 --seconds 60)
 simulation(families.twice families --seeds 1-2 --seconds 20 --twice)
 # Workers that are broken, flapping, or slow to stop.
 simulated_range(workers workers "--seeds;1-20" "${workers_range}")

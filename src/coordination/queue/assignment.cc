@@ -162,7 +162,7 @@ void Queues::clean_up_tasks(Command& out) {
       // A later task of the same name is younger than the token too, so the task needs no guard.
       out.builder.if_create_revision(key, owner->create).erase(key);
       out.runs.on_deleted_under_worker({.queue = queue, .task = name});
-      add_end_of_deleted_child(out.view, *found, name, out.builder);
+      add_end_of_deleted_child(out.view, {.queue = queue, .task = name}, out.builder);
     } else {
       const std::optional<keyspace::KeyValue> task = find_item(out.view, queue, name);
       if (!task || !is_cancelled(out.view, queue, *task)) continue;

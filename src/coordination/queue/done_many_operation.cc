@@ -80,6 +80,7 @@ Plan DoneManyOperation::plan(const OperationContext& context) {
       parts.results.push_back(v1::TASK_DONE);
     } else {
       // No later write undoes this, and with a guard, a task that is put again and again would hold up the others.
+      queues_.add_end_of_deleted_child(view, {.queue = done.queue(), .task = part.task()}, command);
       erase_as(Ending::kReplaced, owner, command);
       const bool runs_again = task && is_task(task) && !is_cancelled(view, done.queue(), *task);
       parts.results.push_back(runs_again ? v1::TASK_RUNS_AGAIN : v1::TASK_DONE);

@@ -108,11 +108,9 @@ bool Queues::try_to_bury(const TaskName& name, Command& out) {
 
 // A worker's transaction cannot write an end record, and a parent would take its task for a lost one. The parent may be
 // enqueued only after its children, whose names then have a prefix.
-void Queues::add_end_of_deleted_child(const keyspace::View& view, const QueueMap::value_type& entry, ByteView task,
-                                      CommandBuilder& command) const {
-  const TaskName name{.queue = entry.first, .task = task};
-  const uint64_t keep_ms = entry.second.settings.keep_result_ms();
-  if (keep_ms == 0 || !has_end_records(view) || (!task.contains(':') && !awaited_.is_awaited(view, name))) return;
+void Queues::add_end_of_deleted_child(const keyspace::View& view, const TaskName& name, CommandBuilder& command) const {
+  const uint64_t keep_ms = settings_of(view, name.queue).keep_result_ms();
+  if (keep_ms == 0 || !has_end_records(view) || (!name.task.contains(':') && !is_awaited(view, name))) return;
   const std::string key = item_key(name.queue, name.task);
   if (view.get(key) || find_end_record(view, name) || backend_.is_out_of_room()) return;
   REACHED(queue_deleted_child_recorded);

@@ -189,6 +189,7 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
   command.if_mod_revision(key, task ? task->mod : Revision());
   if (!is_as_assigned(task, token)) {
     REACHED(queue_task_put_again);
+    queues_.add_end_of_deleted_child(view, {.queue = queue, .task = name}, command);
     return std::move(erase_as(Ending::kReplaced, owner, command));
   }
   // Only the owner may spend the room and the write rate of the task's namespace on a stack trace. This server may not

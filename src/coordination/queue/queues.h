@@ -88,6 +88,8 @@ class Queues {
   [[nodiscard]] bool is_awaited(const keyspace::View& view, const TaskName& name) const {
     return awaited_.is_awaited(view, name);
   }
+  // Call this wherever the ownership key of a task is erased that may have been deleted under its worker.
+  void add_end_of_deleted_child(const keyspace::View& view, const TaskName& name, CommandBuilder& command) const;
 
   // ---- The leader's decisions ----
   void set_leader_term(Term term);
@@ -309,8 +311,6 @@ class Queues {
   void bury_parents(Command& out);
   // Returns false if the task must die but cannot now.
   [[nodiscard]] bool try_to_bury(const TaskName& name, Command& out);
-  void add_end_of_deleted_child(const keyspace::View& view, const QueueMap::value_type& entry, ByteView task,
-                                CommandBuilder& command) const;
   // Returns whether it has added a record.
   [[nodiscard]] bool record_vanished_tasks(Command& out);
   void weigh_families(Command& out, const QueueMap::value_type& held_back);
