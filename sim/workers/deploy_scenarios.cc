@@ -208,6 +208,20 @@ void release_that_cannot_prepare(Fleet& fleet) {
   fleet.count(hangs ? "releases that hang" : "releases that fail");
 }
 
+void shutdown_beside_a_bad_release(Fleet& fleet) {
+  const std::vector<std::string> shards = create_shards(fleet, 18 + fleet.random().below(32));
+  FleetWorker& ending = add_replica(fleet, true, kLoadTime);
+  add_replica(fleet, true, kLoadTime);
+  fleet.run_for(20s);
+  add_replica(fleet, true, 100ms).traits.is_broken = true;
+  fleet.run_for(5s);
+  fleet.require_always(leaves_no_gap(fleet, shards));
+  ending.begin_to_end();
+  fleet.require_within(kLoadTime + 2s, owns_between(ending, 0, 0));
+  fleet.run_for(1s);
+  fleet.count("shutdowns beside a bad release");
+}
+
 void crash_loop(Fleet& fleet) {
   Random& random = fleet.random();
   const uint64_t shards = create_shards(fleet, 32 + random.below(64)).size();

@@ -24,6 +24,8 @@ void deploy_without_a_gap(Fleet& fleet);
 void deploy_through_faults(Fleet& fleet);
 // A release whose preparing fails or hangs takes no item from a worker that stays, and holds up none that ends.
 void release_that_cannot_prepare(Fleet& fleet);
+// A healthy worker still prepares the items that a bad release has just failed to prepare.
+void shutdown_beside_a_bad_release(Fleet& fleet);
 // Beside a process that crashes in a loop under new names, nine tenths of the items are served after its third crash.
 // A newcomer has its share within 10 s, or within two minutes on that host.
 void crash_loop(Fleet& fleet);

@@ -27,9 +27,9 @@ RunResult run_workers(RunContext& context) {
 }
 
 RunResult run_deploys(RunContext& context) {
-  static constexpr auto kScenarios =
-      std::to_array({&deploy_without_a_gap, &deploy_through_faults, &release_that_cannot_prepare, &crash_loop,
-                     &deploy_through_faults, &crash_loop, &cold_start, &deploy_on_probation});
+  static constexpr auto kScenarios = std::to_array(
+      {&deploy_without_a_gap, &deploy_through_faults, &release_that_cannot_prepare, &crash_loop, &deploy_through_faults,
+       &crash_loop, &cold_start, &deploy_on_probation, &shutdown_beside_a_bad_release});
   RunResult result;
   Fleet fleet(context, result);
   kScenarios.at(context.seed % kScenarios.size())(fleet);
@@ -46,7 +46,7 @@ void add_deploys_suite() {
        .run = &run_deploys,
        .expected_counts = {"changes of the leader", "cold starts", "deploys on probation", "deploys through faults",
                            "deploys without a gap", "quick crash loops", "releases that fail", "releases that hang",
-                           "restarts of all servers", "slow crash loops"},
+                           "restarts of all servers", "shutdowns beside a bad release", "slow crash loops"},
        .default_last_seed = 200});
 }
 

@@ -25,7 +25,8 @@ bool Planner::may_offer(Instant now, const Entry& entry, const WorkerState& to) 
   if (!to.prepares || !is_offer_wanted(owner, to)) return false;
   // An item that has to leave gets one offer, or workers that all hang could keep it for ever.
   const auto history = histories_.find(&entry);
-  return !owner.filed.is_over_capacity || history == histories_.end() || now >= history->second.unprepared_until;
+  return !owner.filed.is_over_capacity || history == histories_.end() || !history->second.was_offered_on_leaving ||
+         now >= history->second.unprepared_until;
 }
 
 Planner::WorkerState* Planner::worker_of_offer(const std::optional<Offer>& offer, Revision token) {
@@ -47,6 +48,9 @@ void Planner::record_failed_offer(Instant now, Entry& entry, const WorkerState& 
   ItemHistory& history = histories_[&entry];
   history.failed_on = std::move(failed);
   history.unprepared_until = now + kFailedOfferMemory;
+  // An offer that a bad release has failed earlier must not keep a healthy worker from preparing the item at a
+  // shutdown.
+  history.was_offered_on_leaving = entry.second.owner->owned_items > capacity_of(*entry.second.owner);
 }
 
 void Planner::review_offers() {

@@ -396,7 +396,8 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
       history->second = {.deadline = history->second.deadline,
                          .early_owner_losses = history->second.early_owner_losses,
                          .failed_on = std::move(history->second.failed_on),
-                         .unprepared_until = is_same ? history->second.unprepared_until : Instant::min()};
+                         .unprepared_until = is_same ? history->second.unprepared_until : Instant::min(),
+                         .was_offered_on_leaving = is_same && history->second.was_offered_on_leaving};
     }
     item.owner = &worker_state_of(owner->lease, owner->worker);
     item.token = owner->token;
