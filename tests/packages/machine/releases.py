@@ -36,7 +36,7 @@ def old() -> Release:
         if not checkout.exists():
             subprocess.run(["git", "clone", "--quiet", "--shared", "--no-checkout", ROOT, checkout], check=True)
         subprocess.run(["git", "-C", checkout, "checkout", "--quiet", commit], check=True)
-        subprocess.run(["make", "-C", checkout, "package"], stdout=subprocess.DEVNULL, check=True)
+        subprocess.run(["make", "-C", checkout, "server-packages"], stdout=subprocess.DEVNULL, check=True)
         (checkout / "build/release/dist").rename(folder)
         shutil.rmtree(checkout)
     return Release(folder)
