@@ -346,6 +346,15 @@ TEST(NameMatrix, WhoeverFirstSaysWhetherAQueueIsOpenDecides) {
   EXPECT_EQ(site.put("q/3", kData), "");
 }
 
+TEST(NameMatrix, AProgramGivesItsSettingsToAQueueThatWasOnlyOpened) {
+  NameSite site(kFeatureLevelMax);
+  ASSERT_EQ(site.create_queue("q", "open: true"), "");
+  EXPECT_TRUE(site.create_queue("q", "attempts: 3 open: false").starts_with("QUEUE_DIFFERS"));
+  EXPECT_EQ(site.create_queue("q", "attempts: 3"), "");
+  EXPECT_EQ(site.put("q/1", kTask), "");
+  EXPECT_TRUE(site.create_queue("q", "attempts: 4").starts_with("QUEUE_DIFFERS"));
+}
+
 TEST(NameMatrix, AWorkerTakesTheDeadTasksOfANewQueue) {
   NameSite site(kFeatureLevelMax);
   ASSERT_EQ(and_then(site.enqueue("q"), [&] { return site.work("q", true); }), "");

@@ -159,7 +159,6 @@ class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
     if (!check(fault.empty(), fault) || !check(refusal_of_queue(view(), queue()))) return true;
     existed_ = is_queue(view(), queue());
     v1::QueueSettings present = queues().settings_of(view(), queue());
-    const bool has_no_settings = text_without_pause(present) == kNoQueueSettings;
     // The first explicit choice of open or closed is no conflict with the default.
     if (request().settings().has_open() && !present.has_open()) present.set_open(request().settings().open());
     v1::QueueSettings wanted = present;
@@ -172,7 +171,7 @@ class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
       fail(native_error(kTooManyQueues));
     } else if (existed_ && is_repeated) {
       store(present);
-    } else if (has_no_settings) {
+    } else if (has_no_settings(present) && wanted.open() == present.open()) {
       store(wanted);
     } else {
       fail(native_error(GrpcCode::kFailedPrecondition, reason::kQueueDiffers,
@@ -191,6 +190,11 @@ class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
   [[nodiscard]] static std::string text_without_pause(v1::QueueSettings settings) {
     settings.clear_paused();
     return encode(std::move(settings));
+  }
+  // An operator may open a queue before the program that gives the other settings has first run.
+  [[nodiscard]] static bool has_no_settings(v1::QueueSettings settings) {
+    settings.clear_open();
+    return text_without_pause(std::move(settings)) == kNoQueueSettings;
   }
 
   bool existed_ = false;
