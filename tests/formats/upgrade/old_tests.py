@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Runs the last release's own tests of its commands and of its Python, Go and Java libraries, with today's binary in the place of its own.
 
-They stand for the programs that users have written. Arguments go to ctest, such as `--rerun-failed`.
+They stand for the programs that users have written, and old_tests.patch takes the changelog's steps for them.
+Arguments go to ctest, such as `--rerun-failed`.
 """
 import os
 import re
@@ -15,6 +16,7 @@ from harness.releases import LAST_RELEASE
 RELEASE = LAST_RELEASE.commit
 TREE = ROOT / "build" / RELEASE / "tests"
 BUILD = TREE / "build/release"
+PATCH = ROOT / "tests/formats/upgrade/old_tests.patch"
 TESTS = r"^(commands|python_client|go_client|java_client)\."
 
 # The cases that may fail, each with the words of the changelog that say why.
@@ -41,7 +43,7 @@ def add_changed(test: str, words: str, *cases: str) -> None:
     CHANGED.setdefault(test, {}).update(dict.fromkeys(cases, words))
 
 
-# Many tests fill a new queue by plain puts. Queues that a user already has stay open, which names.py checks.
+# Many tests fill a new queue by plain puts, and the patch opens most of those queues. A user's stay open, which names.py checks.
 BY_PUT = "Enqueueing by a put or a transaction into a *new* queue"
 UNDECLARED = "A purge, cancel or retry in a queue that is not declared"
 RANGE_DELETE = "A range delete over a session's claim or member, or over a closed queue's tasks"
@@ -68,50 +70,12 @@ add_changed("commands.workers", BY_PUT, "test_a_task_gets_its_whole_value_or_fai
             "test_a_command_that_completes_its_own_task_may_finish", "test_a_stopped_command_keeps_its_slot_and_nothing_bounces",
             "test_a_signal_to_all_processes_loses_no_task", "test_messages_that_cannot_be_written_are_dropped")
 add_changed("commands.workers", RANGE_DELETE, "test_a_full_standard_error_delays_no_signal_and_no_task")
-add_changed("python_client.pytest.aio", BY_PUT, "test_a_cancellation_that_leaks_from_a_function_is_a_failure",
-            "test_the_end_of_the_event_loop_gives_running_tasks_back")
-add_changed("python_client.pytest.documents", BY_PUT, "test_the_queue")
-add_changed("python_client.pytest.example", BY_PUT, "test_the_service_loses_and_repeats_nothing")
-add_changed("python_client.pytest.queues", BY_PUT, "test_a_guard_refuses_an_enqueue", "test_a_function_that_runs_too_long_has_failed",
-            "test_the_frames_of_a_failed_function_are_released_without_a_collection")
 add_changed("python_client.pytest.queues", UNDECLARED, "test_a_retry_and_a_purge_add_up_their_parts")
 add_changed("python_client.pytest.queues", "a dead task keeps its count of attempts", "test_a_function_says_what_becomes_of_its_task")
-add_changed("python_client.pytest.access", BY_PUT, "test_workers_go_on_when_access_control_is_enabled")
-add_changed("python_client.pytest.sickness", BY_PUT, "test_the_blocked_log_line_of_one_client_costs_no_other_its_lock",
-            "test_no_method_of_a_failure_runs_on_the_librarys_thread", "test_an_error_leaves_no_task_stuck_with_its_worker",
-            "test_a_function_that_swallows_its_cancellation_has_not_finished",
-            "test_the_end_of_the_event_loop_gives_a_task_back_whose_function_swallows_it",
-            "test_a_worker_whose_event_loop_is_closed_keeps_no_task",
-            "test_a_closed_event_loop_gives_back_all_that_it_holds_or_waits_for",
-            "test_work_that_gets_no_thread_is_given_back_after_a_pause",
-            "test_a_task_that_has_not_begun_within_run_max_is_given_back_and_never_begins_late",
-            "test_a_child_that_a_function_has_forked_exits_and_leaves_the_work_to_its_parent",
-            "test_a_child_of_an_async_function_does_not_wait_for_its_parents_worker")
-add_changed("python_client.pytest.workers", BY_PUT, "test_a_task_that_raises_has_failed",
-            "test_a_task_that_was_told_to_stop_is_neither_done_nor_failed", "test_a_function_that_returns_its_work_undone_has_failed",
-            "test_a_task_completes_in_its_own_transaction_unless_it_was_put_again",
-            "test_one_client_works_on_two_queues_through_the_end_of_its_sessions",
-            "test_a_signal_that_another_thread_receives_still_drains")
 add_changed("go_client.library", BY_PUT, "test_its_own_tests_pass_under_the_race_detector",
             "TestATaskGuardsWhatItEnqueuesAndCompletesItself")
 add_changed("java_client.junit", BY_PUT, "aTaskThatATestHasMadeGuardsWritesAndCanBeStopped",
             "aTaskThatIsDeletedAsItFailsIsNotLoggedAsDead", "itLogsAttemptsDeathsAndShortTerms")
-for suite in "python_client.conformance.threads", "python_client.conformance.asyncio", "go_client.conformance", "java_client.conformance":
-    add_changed(f"{suite}.Addresses", BY_PUT, "test_a_holder_outlives_all_servers_that_it_was_given")
-    add_changed(f"{suite}.Obstacles", BY_PUT, "test_everything_outlasts_error_pages")
-    add_changed(f"{suite}.Operators", BY_PUT, "test_nothing_is_lost_when_access_control_is_enabled",
-                "test_streams_log_in_again_after_a_sign_out")
-    add_changed(f"{suite}.Prefetch", BY_PUT, "test_tasks_that_wait_behind_long_ones_go_back_without_an_attempt",
-                "test_no_task_of_a_queue_with_a_limit_is_fetched_ahead")
-    add_changed(f"{suite}.Refusals", BY_PUT, "test_candidates_and_workers_ask_again_after_an_error_page")
-    add_changed(f"{suite}.Settings", BY_PUT, "test_a_password_file_is_rotated_under_a_running_client")
-    add_changed(f"{suite}.Upgrade", BY_PUT, "test_holders_and_workers_lose_nothing_in_a_rolling_upgrade")
-    add_changed(f"{suite}.Sickness", BY_PUT, "test_the_blocked_log_line_of_a_worker_costs_no_lock",
-                "test_callbacks_that_block_do_not_stop_the_clock", "test_errors_on_the_librarys_threads_do_not_stop_the_clock",
-                "test_a_handler_exits_the_process",
-                "test_a_handler_swallows_the_close_of_its_client")
-    if not suite.endswith("threads"):
-        add_changed(f"{suite}.Sickness", BY_PUT, "test_a_handler_swallows_the_end_of_its_executor")
 
 # A failed case, as unittest, pytest, Go and Maven name it.
 FAILED_CASE = re.compile(r"^(?:FAIL: |ERROR: |(?:FAILED|ERROR) \S+::|--- FAIL: |\[ERROR\] +\w+Test\.)(\w+)", re.MULTILINE)
@@ -122,6 +86,7 @@ def prepare():
     if not TREE.exists():
         subprocess.run(["git", "clone", "--quiet", "--no-checkout", ROOT, TREE], check=True)
     subprocess.run(["git", "checkout", "--quiet", "--force", "--detach", RELEASE], cwd=TREE, check=True)
+    subprocess.run(["git", "apply", "--unidiff-zero", "--allow-empty", PATCH], cwd=TREE, check=True)
     subprocess.run([TREE / "tools/configure.sh", "release"], check=True)
     for name in "release/conclave", "release/client_each_call", "etcd":
         (TREE / "build" / name).unlink(missing_ok=True)
