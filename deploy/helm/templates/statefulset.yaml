@@ -7,8 +7,8 @@
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
 {{- $backups := .Values.backups -}}
 {{- $every := include "conclave.seconds" (list "backups.every" $backups.every) | int64 -}}
-{{- if and $backups.enabled (or (lt $every 1) (gt $every (mul 366 86400))) -}}
-{{- fail "backups.every must be at least 1s, and at most a year" -}}
+{{- if and $backups.enabled (or (lt $every 1) (gt $every (mul 400 86400))) -}}
+{{- fail "backups.every must be at least 1s, and at most 400 days" -}}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet

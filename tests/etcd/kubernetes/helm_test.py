@@ -83,7 +83,7 @@ class Files(unittest.TestCase):
             self.assertEqual(servers["spec"]["template"]["spec"]["containers"][0]["image"], image)
 
     def test_the_chart_takes_the_durations_that_the_server_takes(self) -> None:
-        for text in "1d", "1h30m", "1.5 Hours", "2wks 1day", ".5min", "1000ms", "366d", "367d", "999ms", "0s", "1mo", "1hs", "-1h", "1h3":
+        for text in "1d", "1h30m", "1.5 Hours", "2wks 1day", ".5min", "1000ms", "400d", "401d", "999ms", "0s", "1mo", "1hs", "-1h", "1h3":
             chart = template(f"backups.enabled=true,backups.every={text}")
             server = run(OPTIONS.conclave, "config", "show", "--backup-dir=backups", f"--backup-every={text}")
             self.assertEqual(chart.returncode == 0, server.returncode == 0, f"{text}: {chart.stderr}{server.stderr}")
