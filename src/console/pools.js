@@ -5,7 +5,7 @@ import { ApiError, call, read, unlessRefused } from './api.js';
 import { h } from './dom.js';
 import { age, command, count, duration, plural, sum, toNumber } from './format.js';
 import { listPanel, listSection } from './listing.js';
-import { readList, readNames } from './lists.js';
+import { readList, readNames, rememberList } from './lists.js';
 import { cellsOf, itemsPerCell, legend } from './shard_map.js';
 import { table } from './table.js';
 import { timelinePanel } from './timeline.js';
@@ -70,6 +70,14 @@ function poolState(pool) {
 	]);
 }
 
+/** The server looks at every item to find these, so they cost as much as the whole list. @param {string} name @param {Pool} pool */
+function readFailedItems(name, pool) {
+	return rememberList(['failed items', name], async () => {
+		const answer = await read('/v1/pool/items', { pool: name, failed: true, count: UNSETTLED_ROWS_MAX });
+		return answer instanceof ApiError ? answer : [{ rows: answer.items ?? [] }, toNumber(pool.items)];
+	});
+}
+
 /** @param {string} name @param {Query} query */
 async function poolDetail(name, query) {
 	const pool = await read('/v1/pool/describe', { name });
@@ -78,7 +86,7 @@ async function poolDetail(name, query) {
 	const [items, unsettled, failed] = await Promise.all([
 		readList('items', { pool: name }, { prefix: query.item, after: query.items_after }),
 		unsettledCount > 0 && read('/v1/pool/items', { pool: name, unsettled: true, count: UNSETTLED_ROWS_MAX }),
-		read('/v1/pool/items', { pool: name, failed: true, count: UNSETTLED_ROWS_MAX }),
+		readFailedItems(name, pool),
 	]);
 	const isNarrowed = query.item || query.items_after;
 	const all = itemsPerCell(pool) > 1 ? undefined : unlessRefused(isNarrowed ? await readList('items', { pool: name }) : items);
@@ -97,7 +105,7 @@ async function poolDetail(name, query) {
 		unsettled && answered(unsettled, ({ items: rows = [] }) => [
 			subheading('Moving or unserved'), table(rows, 'item', itemColumns(pool)), remainder(rows.length, unsettledCount),
 		]),
-		answered(failed, ({ items: rows }) => rows && [subheading('Recent errors'), table(rows, 'item', itemColumns(pool))]),
+		answered(failed, ({ rows }) => rows.length > 0 && [subheading('Recent errors'), table(rows, 'item', itemColumns(pool))]),
 		listSection('Items', items, {
 			id: 'items', noun: 'item', key: 'item', prefix: 'item', columns: itemColumns(pool),
 			words: ({ item, worker, error }) => [item, worker, error],
