@@ -33,6 +33,10 @@ function(conclave_conformance name driver)
   if(${name}.Zones IN_LIST tests)
     set_tests_properties(${name}.Zones PROPERTIES PROCESSORS 3)
   endif()
+  # A session counts as busy from 250 operations a second, which Python does not reach on a small share of a core.
+  if(${name}.Throughput IN_LIST tests)
+    set_tests_properties(${name}.Throughput PROPERTIES PROCESSORS 3)
+  endif()
   set(${name} ${tests} PARENT_SCOPE)
 endfunction()
 
