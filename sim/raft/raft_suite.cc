@@ -76,7 +76,9 @@ void add_raft_suites() {
                               "repaired_by_snapshot",
                               "handover_from_stalled_disk",
                               "sim_raft_damaged_snapshot_asked_for",
-                              "older_snapshot_given_up"};
+                              "older_snapshot_given_up",
+                              // Boot numbers only rise here. The suite members demands that a low one is raised.
+                              "boot_number_too_low"};
   add_suite(std::move(raft));
   add_suite(
       {.name = "raft-hostile", .description = "Raft with a peer that sends altered messages", .run = &run_hostile});
