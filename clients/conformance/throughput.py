@@ -6,6 +6,7 @@ import time
 from scenario import wait_until
 from streams import ForSomeLanguages
 
+from harness import suite
 from harness.calls import call, encoded, metrics
 from harness.proxy import Proxy, as_it_comes
 
@@ -208,6 +209,8 @@ class Throughput(ForSomeLanguages):
             driver.lock(name=name)
             driver.expect("granted")
         places = [self.sessions_at(server) - may_move for server in (home, other)]
+        if suite.OPTIONS.only_http1:
+            wait_until("the fall-backs are logged", lambda: all(driver.fallbacks() for driver in self.drivers))
         logged = self.log_lines()
         way.heal()
 
