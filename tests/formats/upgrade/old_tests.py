@@ -50,32 +50,20 @@ RANGE_DELETE = "A range delete over a session's claim or member, or over a close
 add_changed("commands.controls", BY_PUT, "test_a_pass_that_is_cut_short_says_how_far_it_came")
 add_changed("commands.controls", "Generated names of tasks begin with a count", "test_put_says_why_it_has_skipped_a_task")
 add_changed("commands.doctor", BY_PUT, "test_locks_pools_and_queues", "test_a_remedy_works_for_a_name_that_looks_like_a_flag")
-add_changed("commands.failing", BY_PUT, "test_a_filtered_list_goes_on_where_a_page_gave_up",
-            "test_a_purge_of_a_busy_queue_ends_and_cuts_off_no_task")
-add_changed("commands.failing", UNDECLARED, "test_a_retry_leaves_its_team_some_of_the_write_rate",
-            "test_a_retry_ends_beside_a_team_that_uses_its_whole_write_rate")
-add_changed("commands.kv_restore", BY_PUT, "test_what_happens_after_the_preview_is_never_overwritten",
-            "test_work_comes_back_only_with_the_flag_and_as_it_was", "test_a_part_of_a_queue_and_then_the_rest")
+add_changed("commands.kv_restore", BY_PUT, "test_work_comes_back_only_with_the_flag_and_as_it_was",
+            "test_a_part_of_a_queue_and_then_the_rest")
 add_changed("commands.kv_restore", RANGE_DELETE, "test_a_team_with_a_quota_and_a_closed_namespace",
             "test_the_running_cluster_also_decides_what_a_task_is", "test_unique_tasks_that_were_deleted_get_their_delays",
             "test_tasks_that_were_put_after_the_preview_stay", "test_a_restore_that_waited_gives_way_to_a_later_one")
 add_changed("commands.move", BY_PUT, "test_everything_arrives_and_the_source_refuses")
 add_changed("commands.move.whole", BY_PUT, "test_with_access_control_and_back_again")
-add_changed("commands.supervision.sample", BY_PUT, "test_each_event_with_one_kind_of_command")
-add_changed("commands.supervision.whole", BY_PUT, "test_all_cells")
 add_changed("commands.teams", BY_PUT, "test_the_permission_for_a_queue_covers_its_dead_letters")
-add_changed("commands.workers", BY_PUT, "test_a_task_gets_its_whole_value_or_fails", "test_take_prints_a_large_value", "test_mistakes",
-            "test_a_command_that_cannot_be_run_ends_the_worker_and_costs_no_attempt",
-            "test_a_command_that_exits_with_127_has_only_failed", "test_work_under_setsid_runs_to_its_end",
-            "test_a_command_that_completes_its_own_task_may_finish", "test_a_stopped_command_keeps_its_slot_and_nothing_bounces",
-            "test_a_signal_to_all_processes_loses_no_task", "test_messages_that_cannot_be_written_are_dropped")
 add_changed("commands.workers", RANGE_DELETE, "test_a_full_standard_error_delays_no_signal_and_no_task")
 add_changed("python_client.pytest.queues", UNDECLARED, "test_a_retry_and_a_purge_add_up_their_parts")
 add_changed("python_client.pytest.queues", "a dead task keeps its count of attempts", "test_a_function_says_what_becomes_of_its_task")
 add_changed("go_client.library", BY_PUT, "test_its_own_tests_pass_under_the_race_detector",
             "TestATaskGuardsWhatItEnqueuesAndCompletesItself")
-add_changed("java_client.junit", BY_PUT, "aTaskThatATestHasMadeGuardsWritesAndCanBeStopped",
-            "aTaskThatIsDeletedAsItFailsIsNotLoggedAsDead", "itLogsAttemptsDeathsAndShortTerms")
+add_changed("java_client.junit", BY_PUT, "aTaskThatATestHasMadeGuardsWritesAndCanBeStopped")
 
 # A failed case, as unittest, pytest, Go and Maven name it.
 FAILED_CASE = re.compile(r"^(?:FAIL: |ERROR: |(?:FAILED|ERROR) \S+::|--- FAIL: |\[ERROR\] +\w+Test\.)(\w+)", re.MULTILINE)
