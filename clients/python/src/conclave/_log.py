@@ -45,7 +45,7 @@ class Log:
         self._lines: SimpleQueue[_Line | Reply[None]] = SimpleQueue()
         self._dropped = 0
         self._is_started = False
-        self._is_delivering = False
+        self._is_busy = False
 
     def start(self) -> None:
         if not self._is_started:
@@ -79,8 +79,10 @@ class Log:
                     release_frames(error)
                 return
             # A handler may report an error's variables, but they must not pile up behind one that is slow.
-            if error is not None and (self._is_delivering or not self._lines.empty()):
+            if error is not None and (self._is_busy or not self._lines.empty()):
                 release_variables(error)
+            # The log's thread may be preempted between taking this line and saying so.
+            self._is_busy = True
             caller = sys._getframe(2)
             self._lines.put(_Line(level, message, arguments, error, time.time(), caller.f_code.co_filename, caller.f_lineno,
                                   caller.f_code.co_name, contextvars.copy_context()))
@@ -101,11 +103,11 @@ class Log:
         if isinstance(line, Reply):
             line.set_result(None)
             return
-        self._is_delivering = True
+        self._is_busy = True
         try:
             line.context.run(_emit, line)
         finally:
-            self._is_delivering = False
+            self._is_busy = False
             if line.error is not None:
                 release_frames(line.error)
 
