@@ -20,6 +20,8 @@ commands_test(deploys deploys_test.py)
 commands_test(workloads workloads_test.py)
 commands_test(results.many many_results_test.py)
 conclave_nightly_tests(commands.results.many)
+# Its 100,000 calls, one after the other, take four minutes, and far longer beside other tests.
+set_tests_properties(commands.results.many PROPERTIES TIMEOUT 1800)
 commands_test(failing failing_test.py)
 commands_test(schedules schedules_test.py)
 commands_test(schedule_runs schedule_runs_test.py)
