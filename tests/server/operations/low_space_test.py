@@ -66,11 +66,9 @@ class LowSpace(unittest.TestCase):
 
         wait_until("it has deleted the history",
                    lambda: self.leave_free(MIB) or "remember me" not in self.conclave("history", "nightly", "-o", "json"), pause=1)
-        size = own_disks.used_bytes(self.server) + MIB
-        own_disks.resize(self.server, size)
-        # The server measures its disk every second or two. An older figure may count the history's space as free.
-        time.sleep(4)
-        own_disks.resize(self.server, size + int(metrics(self.server)["conclave_disk_missing_bytes"]) + 4096)
+        # The server's last measurement may be older than the last resize, so both figures must come from that measurement.
+        measured = metrics(self.server)
+        self.leave_free(int(measured["conclave_disk_free_bytes"] + measured["conclave_disk_missing_bytes"]) + 4096)
         wait_until("the warning ends without a write", lambda: "MiB free" not in self.conclave("doctor"))
 
     def test_a_log_with_room_goes_on_while_another_program_takes_all_that_is_free(self):
