@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the last release's own tests of its commands and of its Python, Go and Java libraries, with today's binary in the place of its own.
 
-They stand for the programs that users have written, and old_tests.patch takes the changelog's steps for them.
+They stand for the programs that users have written, and old_tests.patch applies the changelog's upgrade steps to them.
 Arguments go to ctest, such as `--rerun-failed`.
 """
 import os
@@ -43,7 +43,8 @@ def add_changed(test: str, words: str, *cases: str) -> None:
     CHANGED.setdefault(test, {}).update(dict.fromkeys(cases, words))
 
 
-# Many tests fill a new queue by plain puts, and the patch opens most of those queues. A user's stay open, which names.py checks.
+# Many tests fill a new queue by plain puts, and the patch opens most of those queues.
+# Queues that a user already has stay open, which names.py checks.
 BY_PUT = "Enqueueing by a put or a transaction into a *new* queue"
 UNDECLARED = "A purge, cancel or retry in a queue that is not declared"
 RANGE_DELETE = "A range delete over a session's claim or member, or over a closed queue's tasks"

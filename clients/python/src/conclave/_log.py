@@ -81,7 +81,7 @@ class Log:
             # A handler may report an error's variables, but they must not pile up behind one that is slow.
             if error is not None and (self._is_busy or not self._lines.empty()):
                 release_variables(error)
-            # The log's thread may be preempted between taking this line and saying so.
+            # The log's thread sets this too late if it is preempted just after it has taken the line from the queue.
             self._is_busy = True
             caller = sys._getframe(2)
             self._lines.put(_Line(level, message, arguments, error, time.time(), caller.f_code.co_filename, caller.f_lineno,
