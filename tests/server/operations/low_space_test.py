@@ -41,7 +41,7 @@ class LowSpace(unittest.TestCase):
         return fetch(self.server, "/v3/kv/txn", {"compare": [never], "success": [{"request_put": {"key": encoded("k")}}]}).status == 200
 
     def leave_free(self, size):
-        own_disks.resize(self.server, own_disks.used_bytes(self.server) + size)
+        own_disks.leave_free(self.server, size)
 
     def snapshots(self):
         return len(list(self.server.data.glob("snapshots/*.snapshot")))
@@ -160,7 +160,7 @@ class LowSpace(unittest.TestCase):
             server.stop()
         self.cluster.binary = suite.OPTIONS.conclave
         for server in self.cluster.servers:
-            own_disks.resize(server, own_disks.used_bytes(server) + MIB)
+            own_disks.leave_free(server, MIB)
             server.start()
             wait_until(f"{server.name} has freed its log", lambda server=server: own_disks.used_bytes(server) < 7 * SEGMENT)
             server.stop()

@@ -1,8 +1,10 @@
 """Small file systems for servers, in a mount namespace that only this process and its children see."""
+import contextlib
 import ctypes
 import os
 import subprocess
 import sys
+import time
 
 from harness import SKIPPED
 
@@ -33,3 +35,12 @@ def used_bytes(server):
 
 def resize(server, size):
     subprocess.run(["mount", "-o", f"remount,size={size}", str(server.data)], check=True, timeout=30)
+
+
+def leave_free(server, size):
+    """A file system cannot shrink below what it holds, and the server may write between the measurement and the resize."""
+    for _ in range(20):
+        with contextlib.suppress(subprocess.CalledProcessError):
+            return resize(server, used_bytes(server) + size)
+        time.sleep(0.1)
+    return resize(server, used_bytes(server) + size)
