@@ -110,6 +110,10 @@ void add_layers_suite() {
                                "queue_dead_task_copied", "queue_deleted_child_recorded", "queue_family_too_large",
                                "queue_parent_buried", "queue_parent_started", "queue_vanished_child_recorded",
                                "timer_extended",
+                               // The suites `names` and `workers` demand these marks.
+                               "session_break_ends_early", "pool_worker_set_aside",
+                               // No simulated server runs below feature level 6. QueueLifeTest covers the conversion.
+                               "queue_old_delay_converted",
                                // This suite moves no namespace.
                                "move_holder_asked", "move_waiter_ended", "move_waits_for_pool_delay"};
   suite.default_last_seed = 60;

@@ -263,6 +263,7 @@ void add_names_suite() {
   add_suite({.name = "names",
              .description = "nested names of locks, elections, groups and queues, and breaks of deaf holders",
              .run = &run_names,
+             .coverage_mark_files = {"src/coordination/inspection/"},
              .expected_counts = {"batches of older keys", "clashes refused", "deaf holders broken", "leases taken away",
                                  "puts of claims", "tasks put", "terms broken", "willing holders broken",
                                  "deaf holders broken by deploy", "terms broken by deploy",

@@ -54,6 +54,7 @@ void add_workers_suite() {
   add_suite({.name = "workers",
              .description = "pools and queues beside workers that are broken, flapping, or slow to stop",
              .run = &run_workers,
+             .coverage_mark_files = {"src/coordination/pool/failures.cc"},
              .expected_counts = {"bursts that set a healthy worker aside", "changes of the leader",
                                  "deploys that kill tasks", "outages of a pool", "restarts of all healthy workers",
                                  "looks at a healthy worker that was set aside", "outages of all workers",
