@@ -362,6 +362,43 @@ TEST_F(QueuesTest, RetrySkipsADeadTaskThatAWorkerHas) {
   EXPECT_EQ(retried.skipped(), 1);
 }
 
+TEST_F(QueuesTest, ARetryInTheDeadLetterQueueKeepsWhatIsKnownOfALetter) {
+  const auto put_and_take = [&] {
+    cluster_.put("emails/a", "");
+    const auto taken = take(calls_);
+    cluster_.settle();
+    return taken->answer<v1::TasksTaken>().tasks(0);
+  };
+  v1::FailedRequest death;
+  death.mutable_failed()->set_queue("emails");
+  death.mutable_failed()->set_task("a");
+  death.mutable_failed()->set_token(put_and_take().task().token());
+  death.mutable_failed()->set_error("no such address");
+  death.mutable_failed()->set_do_not_retry(true);
+  ASSERT_EQ(calls_.send_operation("Queues/Failed", death)->outcome(), "OK");
+  ASSERT_EQ(done(put_and_take()), "OK");
+  cluster_.advance(1s);
+  // After this, only the letter's record tells that its name was put again.
+  etcdserverpb::PutRequest later;
+  later.set_key("later");
+  etcdserverpb::CompactionRequest compact;
+  compact.set_revision(
+      cluster_.call("/etcdserverpb.KV/Put", later)->answer<etcdserverpb::PutResponse>().header().revision());
+  ASSERT_EQ(cluster_.call("/etcdserverpb.KV/Compact", compact)->outcome(), "OK");
+  cluster_.advance(1s);
+
+  v1::RetryTasks retry;
+  retry.set_queue("emails.dead");
+  EXPECT_EQ(cluster_.call("/conclave.v1.Queues/Retry", retry)->answer<v1::TasksRetried>().tasks(), 1);
+  v1::DescribeTask show;
+  show.set_queue("emails.dead");
+  show.set_task("a");
+  EXPECT_EQ(cluster_.call("/conclave.v1.Queues/Task", show)->answer<v1::TaskDescription>().error(), "no such address");
+  const auto retried = call_method<v1::TasksRetried>("Retry", v1::RetryTasks());
+  EXPECT_EQ(retried.tasks(), 0);
+  EXPECT_EQ(retried.skipped(), 1);
+}
+
 TEST_F(QueuesTest, TheMethodsOfOlderServersRefuseWhatThoseWouldIgnore) {
   v1::PurgeQueue purge;
   purge.set_queue("emails");

@@ -189,13 +189,20 @@ RetryResult add_dead_task_retry(const keyspace::View& view, const TaskName& name
 RetryResult add_failed_task_retry(const keyspace::View& view, const TaskName& name, CommandBuilder& command) {
   const std::optional<keyspace::KeyValue> task = view.get(item_key(name.queue, name.task));
   const std::string owner = ownership_key(name.queue, name.task);
-  if (!task || !is_task(task) || view.get(owner) || !find_task_record(view, name.queue, *task) ||
-      is_cancelled(view, name.queue, *task)) {
-    return RetryResult::kNotFailed;
-  }
+  if (!task || !is_task(task) || view.get(owner)) return RetryResult::kNotFailed;
+  const std::optional<TaskRecord> record = find_task_record(view, name.queue, *task);
+  if (!record || record->is_cancelled) return RetryResult::kNotFailed;
   // A task that is put again meanwhile keeps its new delay.
   command.if_mod_revision_below(task->key, task->mod.next());
   add_task_reset(view, name, command);
+  if (name.queue.ends_with(kDeadSide)) {
+    // It stays a dead letter. Without its mark, a retry of its own queue would repeat work that a later task has done.
+    const TaskRecord letter{.error = record->error,
+                            .stack_trace = record->stack_trace,
+                            .is_superseded = record->is_superseded,
+                            .attempts_before_death = record->attempts_before_death};
+    add_task_record(name.queue, *task, letter, command);
+  }
   return RetryResult::kRetried;
 }
 

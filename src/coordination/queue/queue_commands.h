@@ -67,7 +67,7 @@ enum class RetryResult : uint8_t {
 // Moves a dead task back to its queue, where it is unique if `unique_for_ms` is not zero.
 [[nodiscard]] RetryResult add_dead_task_retry(const keyspace::View& view, const TaskName& name, uint64_t unique_for_ms,
                                               CommandBuilder& command);
-// Makes a failed task ready at once and resets its attempts, unless it is running.
+// Makes a failed task ready at once and resets its attempts, unless it is running. A dead letter keeps its error.
 [[nodiscard]] RetryResult add_failed_task_retry(const keyspace::View& view, const TaskName& name,
                                                 CommandBuilder& command);
 
