@@ -73,7 +73,7 @@ class Queues(OnOneServer):
         self.conclave("queue", "set", "q", "--attempts", "1")
         self.put("a")
         self.conclave("queue", "postpone", self.json("queue", "take", "q")["ticket"], "--by", "10ms")
-        self.start("queue", "work", "q", "--postpone", "75=1d", "--", "sh", "-c", "echo ran; exit 75").wait_for("ran")
+        self.start("queue", "work", "q", "--postpone", "75=1d", "--", "sh", "-c", "echo began; exit 75").wait_for("began")
         task = self.wait_for_state("a", "LATER")
         self.assertEqual(task["attempts"], "0")
         self.assertAlmostEqual(int(task["due_in_ms"]), 86_400_000, delta=120_000)
@@ -182,8 +182,8 @@ class Queues(OnOneServer):
 
     def test_cancel_stops_a_running_task(self):
         self.put("a")
-        worker = self.start("queue", "work", "q", "--", "sh", "-c", "trap 'echo stopped; exit' TERM; echo on; sleep 600 & wait")
-        worker.wait_for("on\n")
+        worker = self.start("queue", "work", "q", "--", "sh", "-c", "trap 'echo stopped; exit' TERM; echo began; sleep 600 & wait")
+        worker.wait_for("began\n")
         self.assertIn("kept 1 running task\n", self.conclave("queue", "purge", "q"))
         self.conclave("queue", "cancel", "q", "a")
         worker.wait_for("stopped")
@@ -267,9 +267,9 @@ class OncePer(OnOneServer):
         self.assertIn("has already succeeded", self.refusal(*self.LOCK, "--try", "--", "false", code=OK))
 
     def test_a_run_that_was_stopped_or_lost_does_not_count(self):
-        script = "trap 'exit 0' TERM; echo on; sleep 600 & wait"
+        script = "trap 'exit 0' TERM; echo began; sleep 600 & wait"
         job = self.start(*self.LOCK, "--", "sh", "-c", script)
-        job.wait_for("on\n")
+        job.wait_for("began\n")
         self.refusal(*self.LOCK, "--try", "--", "true", code=NOT_ACQUIRED)
         job.stop()
         self.assertIn("does not count", job.output())

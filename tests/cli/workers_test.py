@@ -126,22 +126,22 @@ class Exits(Workers):
         self.assertNotIn("terminating", self.start("queue", "work", "q", "--", "sh", "-c", script).wait_for("finished"))
 
     def test_a_stopped_command_keeps_its_slot_and_nothing_bounces(self):
-        script = "exec 9>>slot; flock -n 9 || echo overlap; trap '' TERM; echo $CONCLAVE_VALUE; [ $CONCLAVE_VALUE != old ] || sleep 600"
+        script = "exec 9>>slot; flock -n 9 || echo overlap; trap '' TERM; echo has $CONCLAVE_VALUE; [ $CONCLAVE_VALUE != old ] || sleep 600"
         self.put("q/a", "old")
         worker = self.start("queue", "work", "q", "--ttl", "6s", "--", "sh", "-c", script)
-        worker.wait_for("old\n")
+        worker.wait_for("has old\n")
         before = int(self.range("q/a")["header"]["revision"])
         self.conclave("kv", "del", "q/a")
         self.put("q/a", "new")
         self.put("q/b", "new")
-        self.assertNotIn("overlap", worker.wait_for("new\n", times=2))
+        self.assertNotIn("overlap", worker.wait_for("has new\n", times=2))
         self.assertLess(int(self.range("q/a")["header"]["revision"]) - before, 12)
 
     def test_a_signal_to_all_processes_loses_no_task(self):
         """systemd stops a service like this."""
         self.put("q/a")
-        worker = self.start("queue", "work", "q", "--", "sh", "-c", "trap 'exit 0' TERM; echo on; while :; do sleep 0.1; done")
-        worker.wait_for("on\n")
+        worker = self.start("queue", "work", "q", "--", "sh", "-c", "trap 'exit 0' TERM; echo began; while :; do sleep 0.1; done")
+        worker.wait_for("began\n")
         pids = [worker.process.pid]
         for _ in "supervisor", "keeper", "command":
             pids += children(pids[-1])
@@ -154,8 +154,8 @@ class Exits(Workers):
 
     def test_the_items_of_a_killed_worker_are_kept_for_it(self):
         self.conclave("pool", "create", "kept", "--shards", "1", "--rejoin", "1m")
-        worker = self.start("pool", "serve", "kept", "--ttl", "4s", "--", "sh", "-c", "echo on; exec sleep 600")
-        worker.wait_for("on\n")
+        worker = self.start("pool", "serve", "kept", "--ttl", "4s", "--", "sh", "-c", "echo began; exec sleep 600")
+        worker.wait_for("began\n")
         worker.process.kill()
         wait_until("the item is kept", lambda: "reserved for" in self.conclave("pool", "status", "kept", code=None))
         self.conclave("pool", "status", "kept", code=FALSE)
@@ -165,10 +165,10 @@ class Exits(Workers):
         if self.run_command(*namespace, "true", code=None).returncode != OK:
             self.skipTest("no PID namespace can be made")
         self.put("p/a")
-        script = "setsid -f sh -c 'trap \"echo told; exit\" TERM; echo on; while :; do sleep 0.1; done'; exec sleep 600"
+        script = "setsid -f sh -c 'trap \"echo told; exit\" TERM; echo began; while :; do sleep 0.1; done'; exec sleep 600"
         worker = Child([*namespace, CONCLAVE, "pool", "serve", "p", "--", "sh", "-c", script], env=self.environment, cwd=self.directory)
         self.addCleanup(worker.process.kill)
-        worker.wait_for("on\n")
+        worker.wait_for("began\n")
         os.kill(children(worker.process.pid)[0], signal.SIGTERM)
         self.assertEqual(worker.wait(), OK)
         self.assertIn("told", worker.output())
@@ -256,9 +256,9 @@ class Many(Workers):
         self.conclave("pool", "create", "many", "--shards", "500")
         began = time.monotonic()
         worker = Child(["prlimit", "--nofile=64", CONCLAVE, "pool", "serve", "many", "--capacity", "600", "--ttl", "30s", "--value",
-                            "file", "--", "sh", "-c", "echo on; exec setsid sleep 600"], env=self.environment, cwd=self.directory)
+                            "file", "--", "sh", "-c", "echo began; exec setsid sleep 600"], env=self.environment, cwd=self.directory)
         self.addCleanup(worker.stop)
-        worker.wait_for("on\n", times=500)
+        worker.wait_for("began\n", times=500)
         [supervisor] = children(worker.process.pid)
         keepers = children(supervisor)
         memory = sum(int(pathlib.Path(f"/proc/{pid}/smaps_rollup").read_text().split("Pss:")[1].split()[0]) for pid in keepers)
