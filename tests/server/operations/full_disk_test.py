@@ -75,7 +75,9 @@ class FullDisk(BesideASickVoter):
         wait_until("the new leader reports it", lambda: f"the disk of {leader.name} is full" in self.findings().get("disk_full", ""))
         others = [server for server in self.servers if server is not leader]
         self.assertLess(self.time_to_write(others[0]), LIMIT)
-        wait_until("it is behind, and unready", lambda: self.write(others[0]) and fetch(leader.endpoint, "/readyz")[0] == 503)
+        # It may have freed a segment meanwhile, which the writes must fill first.
+        wait_until("it is behind, and unready", lambda: self.write(others[0]) and fetch(leader.endpoint, "/readyz")[0] == 503,
+                   limit=120, pause=0)
         self.assertIn("[-]disk_space failed: the disk is full", fetch(leader.endpoint, "/readyz")[1])
         # It can be started again all the same.
         self.assertEqual(leader.stop(), 0)
