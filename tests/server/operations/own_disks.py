@@ -4,9 +4,9 @@ import ctypes
 import os
 import subprocess
 import sys
-import time
 
 from harness import SKIPPED
+from harness.wait import wait_until
 
 CLONE_NEWNS = 0x00020000
 
@@ -39,8 +39,9 @@ def resize(server, size):
 
 def leave_free(server, size):
     """A file system cannot shrink below what it holds, and the server may write between the measurement and the resize."""
-    for _ in range(20):
+    def is_resized():
         with contextlib.suppress(subprocess.CalledProcessError):
-            return resize(server, used_bytes(server) + size)
-        time.sleep(0.1)
-    return resize(server, used_bytes(server) + size)
+            resize(server, used_bytes(server) + size)
+            return True
+        return False
+    wait_until("the disk is resized", is_resized, limit=2)
