@@ -150,6 +150,14 @@ void deploy_without_a_gap(Fleet& fleet) {
   add();
   end();
   end();
+  // In a scale-down by several, the first one's items are offered to replicas that are about to end too.
+  for (int i = 0; i < 3; ++i) add();
+  for (size_t i = 0; i < 3; ++i) {
+    replicas[i]->begin_to_end();
+    fleet.run_for(fleet.random_time(kLoadTime / 4));
+  }
+  for (size_t i = 0; i < 3; ++i) fleet.require_within(20s, owns_between(*replicas[i], 0, 0));
+  fleet.run_for(1s);
   fleet.count("deploys without a gap");
 }
 
@@ -220,6 +228,23 @@ void shutdown_beside_a_bad_release(Fleet& fleet) {
   fleet.require_within(kLoadTime + 2s, owns_between(ending, 0, 0));
   fleet.run_for(1s);
   fleet.count("shutdowns beside a bad release");
+}
+
+void shutdown_beside_restarts(Fleet& fleet) {
+  create_shards(fleet, 8 + fleet.random().below(32));
+  FleetWorker& ending = add_replica(fleet, true, 100ms);
+  fleet.run_for(20s);
+  FleetWorker* hanging = &add_replica(fleet, true, kForGood);
+  fleet.run_for(1s);
+  ending.begin_to_end();
+  for (int restarts = 0; restarts < 12; ++restarts) {
+    FleetWorker* const previous = std::exchange(hanging, &add_replica(fleet, true, kForGood));
+    fleet.run_for(1s);
+    previous->begin_to_end();
+    fleet.run_for(1s);
+  }
+  fleet.require_for(100ms, owns_between(ending, 0, 0));
+  fleet.count("shutdowns beside restarts");
 }
 
 void crash_loop(Fleet& fleet) {

@@ -26,6 +26,8 @@ void deploy_through_faults(Fleet& fleet);
 void release_that_cannot_prepare(Fleet& fleet);
 // A healthy worker still prepares the items that a bad release has just failed to prepare.
 void shutdown_beside_a_bad_release(Fleet& fleet);
+// Workers that hang in preparing, and are replaced before the timeout, do not hold up one that ends for ever.
+void shutdown_beside_restarts(Fleet& fleet);
 // Beside a process that crashes in a loop under new names, nine tenths of the items are served after its third crash.
 // A newcomer has its share within 10 s, or within two minutes on that host.
 void crash_loop(Fleet& fleet);

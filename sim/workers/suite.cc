@@ -29,7 +29,7 @@ RunResult run_workers(RunContext& context) {
 RunResult run_deploys(RunContext& context) {
   static constexpr auto kScenarios = std::to_array(
       {&deploy_without_a_gap, &deploy_through_faults, &release_that_cannot_prepare, &crash_loop, &deploy_through_faults,
-       &crash_loop, &cold_start, &deploy_on_probation, &shutdown_beside_a_bad_release});
+       &crash_loop, &cold_start, &deploy_on_probation, &shutdown_beside_a_bad_release, &shutdown_beside_restarts});
   RunResult result;
   Fleet fleet(context, result);
   kScenarios.at(context.seed % kScenarios.size())(fleet);
@@ -40,14 +40,14 @@ RunResult run_deploys(RunContext& context) {
 }  // namespace
 
 void add_deploys_suite() {
-  add_suite(
-      {.name = "deploys",
-       .description = "a pool whose workers prepare their items, are replaced, or crash in a loop",
-       .run = &run_deploys,
-       .expected_counts = {"changes of the leader", "cold starts", "deploys on probation", "deploys through faults",
-                           "deploys without a gap", "quick crash loops", "releases that fail", "releases that hang",
-                           "restarts of all servers", "shutdowns beside a bad release", "slow crash loops"},
-       .default_last_seed = 200});
+  add_suite({.name = "deploys",
+             .description = "a pool whose workers prepare their items, are replaced, or crash in a loop",
+             .run = &run_deploys,
+             .expected_counts = {"changes of the leader", "cold starts", "deploys on probation",
+                                 "deploys through faults", "deploys without a gap", "quick crash loops",
+                                 "releases that fail", "releases that hang", "restarts of all servers",
+                                 "shutdowns beside a bad release", "shutdowns beside restarts", "slow crash loops"},
+             .default_last_seed = 200});
 }
 
 void add_workers_suite() {

@@ -12,6 +12,8 @@ namespace {
 // For this long after an offer has come to nothing, its worker is not chosen for the item again.
 constexpr Duration kFailedOfferMemory = std::chrono::minutes(1);
 constexpr size_t kFailedOffersRemembered = 3;
+// An item that has to leave gets this many offers, or workers that hang and restart could keep it for ever.
+constexpr uint8_t kOffersOnLeavingMax = 8;
 
 }  // namespace
 
@@ -23,10 +25,9 @@ bool Planner::is_offer_wanted(const WorkerState& owner, const WorkerState& to) c
 bool Planner::may_offer(Instant now, const Entry& entry, const WorkerState& to) const {
   const WorkerState& owner = *entry.second.owner;
   if (!to.prepares || !is_offer_wanted(owner, to)) return false;
-  // An item that has to leave gets one offer, or workers that all hang could keep it for ever.
   const auto history = histories_.find(&entry);
-  return !owner.filed.is_over_capacity || history == histories_.end() || !history->second.was_offered_on_leaving ||
-         now >= history->second.unprepared_until;
+  return !owner.filed.is_over_capacity || history == histories_.end() ||
+         history->second.used_offers < kOffersOnLeavingMax || now >= history->second.unprepared_until;
 }
 
 Planner::WorkerState* Planner::worker_of_offer(const std::optional<Offer>& offer, Revision token) {
@@ -48,9 +49,16 @@ void Planner::record_failed_offer(Instant now, Entry& entry, const WorkerState& 
   ItemHistory& history = histories_[&entry];
   history.failed_on = std::move(failed);
   history.unprepared_until = now + kFailedOfferMemory;
-  // An offer that a bad release has failed earlier must not keep a healthy worker from preparing the item at a
-  // shutdown.
-  history.was_offered_on_leaving = entry.second.owner->owned_items > capacity_of(*entry.second.owner);
+  if (entry.second.owner->owned_items <= capacity_of(*entry.second.owner)) {
+    // An offer that a bad release has failed earlier must not keep a healthy worker from preparing the item at a
+    // shutdown.
+    history.used_offers = 0;
+  } else if (capacity_of(to) == 0 && history.used_offers < kOffersOnLeavingMax) {
+    // In a scale-down by two, the first worker's items are offered to the second one before that begins to end too.
+    ++history.used_offers;
+  } else {
+    history.used_offers = kOffersOnLeavingMax;
+  }
 }
 
 void Planner::review_offers() {

@@ -397,7 +397,7 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
                          .early_owner_losses = history->second.early_owner_losses,
                          .failed_on = std::move(history->second.failed_on),
                          .unprepared_until = is_same ? history->second.unprepared_until : Instant::min(),
-                         .was_offered_on_leaving = is_same && history->second.was_offered_on_leaving};
+                         .used_offers = is_same ? history->second.used_offers : uint8_t{0}};
     }
     item.owner = &worker_state_of(owner->lease, owner->worker);
     item.token = owner->token;

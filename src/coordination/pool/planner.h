@@ -280,7 +280,7 @@ class Planner {
     uint32_t early_owner_losses = 0;  // counts consecutive owners that were lost soon after the grant
     std::vector<LeaseId> failed_on;   // the last few sessions that failed it, the latest at the end
     Instant unprepared_until = Instant::min();  // an offer has come to nothing, so `failed_on` counts until then
-    bool was_offered_on_leaving = false;        // that offer ended when the item already had to leave
+    uint8_t used_offers = 0;                    // counts against the limit for an item that has to leave
     v1::Unserved why = v1::SERVED;
     std::string previous_owner;  // the name of the previous owner
     Duration kept_for{};         // as in Loss
