@@ -151,6 +151,17 @@ class Deploys(Scenario):
         wait_until("it is not ready", lambda: not self.is_ready(new))
         self.stop(new, old)
 
+    def test_a_service_that_is_drained_while_it_prepares_stays_ready(self):
+        self.create(*"abcdefgh")
+        old = self.replica("old")
+        old.expect("granted", 8)
+        new = self.replica("new", gate=f"{self.name}.never")
+        new.expect("preparing", 4)
+        self.insist("pool/drain", pool=self.name, worker="new")
+        new.expect("cancelled", 4)
+        self.assertTrue(self.is_ready(new))
+        self.stop(new, old)
+
     def test_a_service_is_ready_again_once_it_keeps_an_item(self):
         self.create(*"abcd")
         only = self.replica("only", fails_until=f"{self.name}.repaired")

@@ -8,7 +8,7 @@ import (
 	"conclave.example/conclave/internal/wire"
 )
 
-var errUnprepared = errors.New("it was not prepared before its offer ended, as at the pool's prepare timeout")
+var errUnprepared = errors.New("it was not prepared within the pool's prepare timeout")
 
 // An openOffer lasts until its item is granted or the offer is withdrawn. All of this file but answer needs the session's mutex.
 type openOffer struct {
@@ -21,17 +21,15 @@ type openOffer struct {
 func (p *poolRole) onOffers(s *shift, items wire.Items) {
 	for _, item := range items.Withdrawn {
 		if s.hasOffer(item) {
-			p.failIfPreparing(s, item.Item)
+			if item.Failed {
+				p.failIfPreparing(s, item.Item)
+			}
 			s.takeOffer(item.Item).settle(false)
 		}
 	}
 	listed := map[string]bool{}
 	for _, item := range items.Offered {
 		if listed[item.Item] = true; !s.hasOffer(item) {
-			// A full list follows a broken connection, which is not the release's fault.
-			if !items.Whole {
-				p.failIfPreparing(s, item.Item)
-			}
 			s.takeOffer(item.Item).settle(false)
 			p.accept(s, item)
 		}

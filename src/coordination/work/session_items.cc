@@ -6,6 +6,7 @@
 #include "base/key_strings.h"
 #include "base/mark.h"
 #include "coordination/common/recipe.h"
+#include "coordination/work/item_errors.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "coordination/work/task_attachments.h"
@@ -279,8 +280,11 @@ void SessionItems::check_offer(const std::string& key, PendingUpdates& updates) 
   const std::string pool(name.pool);
   if (const auto known = offers_.find(key); known != offers_.end()) {
     if (record != nullptr && record->last_write_index == known->second.number) return;
-    set_item(*updates[{known->second.session, pool}].last().add_withdrawn(), name.item,
-             number_of(known->second.number));
+    v1::OwnedItem& withdrawn = *updates[{known->second.session, pool}].last().add_withdrawn();
+    set_item(withdrawn, name.item, number_of(known->second.number));
+    // The entry that ends a failed offer also writes the item's error. A worker that is drained must stay ready.
+    const keyspace::Record* const error = backend_.view().system_record(item_error_key(pool, name.item));
+    withdrawn.set_failed(error != nullptr && error->last_write_index == backend_.view().index());
     offers_.erase(known);
   }
   if (record == nullptr) return;

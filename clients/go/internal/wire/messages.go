@@ -836,6 +836,7 @@ type OwnedItem struct {
 	Attempts uint32   `json:"attempts,omitempty"`
 	Revision Int      `json:"revision,omitempty"`
 	Headers  []Header `json:"headers,omitempty"`
+	Failed   bool     `json:"failed,omitempty"`
 }
 
 func (m *OwnedItem) read(r reader) {
@@ -855,6 +856,8 @@ func (m *OwnedItem) read(r reader) {
 			m.Revision = Int(r.number())
 		case 7:
 			added(&m.Headers).read(r.message())
+		case 8:
+			m.Failed = r.bool()
 		}
 	}
 }

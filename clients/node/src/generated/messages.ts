@@ -569,6 +569,7 @@ export interface OwnedItem {
   attempts?: number;
   revision?: number;
   headers?: Header[];
+  failed?: boolean;
 }
 export const OwnedItemTable = table<OwnedItem>([
   { number: 1, name: "item", type: "string", isList: false },
@@ -578,6 +579,7 @@ export const OwnedItemTable = table<OwnedItem>([
   { number: 5, name: "attempts", type: "uint32", isList: false },
   { number: 6, name: "revision", type: "int64", isList: false },
   { number: 7, name: "headers", type: HeaderTable, isList: true },
+  { number: 8, name: "failed", type: "bool", isList: false },
 ]);
 
 export interface Items {

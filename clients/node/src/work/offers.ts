@@ -8,7 +8,7 @@ import { describeFailure } from "./verdicts";
 
 /** A worker that ends waits this long for cancelled preparations, and for the discarding of their values. */
 const END_TIMEOUT_MS = 1000;
-const UNPREPARED = "it was not prepared before its offer ended, as at the pool's prepare timeout";
+const UNPREPARED = "it was not prepared within the pool's prepare timeout";
 
 /** An item that is to be prepared. Another worker may still own it, so it has no token and is no guard. */
 export interface Offer {
@@ -94,7 +94,7 @@ export class Offers {
   onItems({ whole, offered = [], withdrawn = [] }: Items): void {
     for (const offer of withdrawn) {
       if (!this.#isOpen(offer)) continue;
-      this.#failIfPreparing(offer.item ?? "");
+      if (offer.failed) this.#failIfPreparing(offer.item ?? "");
       this.#withdraw(offer.item ?? "");
     }
     if (whole) {
@@ -103,8 +103,6 @@ export class Offers {
     }
     for (const offer of offered) {
       if (this.#isOpen(offer)) continue;
-      // A full list follows a broken connection, which is not the release's fault.
-      if (!whole) this.#failIfPreparing(offer.item ?? "");
       this.#withdraw(offer.item ?? "");
       const preparation = this.start(offer);
       this.#open.set(offer.item ?? "", { number: offer.token, preparation });

@@ -17,7 +17,7 @@ from ._work import StartWork, Work
 
 # A worker that ends waits this many seconds for prepare() and discard(). They hold nothing, so they are then left running.
 END_TIMEOUT = 5.0
-UNPREPARED = "it was not prepared before its offer ended, as at the pool's prepare timeout"
+UNPREPARED = "it was not prepared within the pool's prepare timeout"
 
 
 @dataclass(frozen=True)
@@ -103,7 +103,8 @@ class Preparer:
         """The items that the same message grants must have been taken before."""
         for offer in items.get("withdrawn", ()):
             if self._is_open(offer):
-                self._fail_if_preparing(offer["item"])
+                if offer.get("failed"):
+                    self._fail_if_preparing(offer["item"])
                 self._withdraw(offer["item"])
         offered = {offer["item"]: offer for offer in items.get("offered", ())}
         if items.get("whole"):
@@ -111,9 +112,6 @@ class Preparer:
                 self._withdraw(item)
         for item, offer in offered.items():
             if not self._is_open(offer):
-                # A full list follows a broken connection, which is not the release's fault.
-                if item in self._offers and not items.get("whole"):
-                    self._fail_if_preparing(item)
                 self._withdraw(item)
                 number, preparation = int_field(offer, "token"), Preparation(self, offer)
                 self._offers[item] = (number, preparation, spawn(self._answer(item, number, preparation)))

@@ -22,7 +22,7 @@ final class Offers<P> {
   /** A worker that ends waits this many seconds for cancelled preparations and for the discarding of their values. */
   private static final double END_TIMEOUT = 1;
 
-  private static final String UNPREPARED = "it was not prepared before its offer ended, as at the pool's prepare timeout";
+  private static final String UNPREPARED = "it was not prepared within the pool's prepare timeout";
 
   private record Open<P>(long number, Preparation<P> preparation) {}
 
@@ -63,7 +63,9 @@ final class Offers<P> {
   void onItems(Message items) {
     for (Message ended : items.messages("withdrawn")) {
       if (isOpen(ended)) {
-        failIfPreparing(ended.text("item"));
+        if (ended.flag("failed")) {
+          failIfPreparing(ended.text("item"));
+        }
         withdraw(ended.text("item"));
       }
     }
@@ -75,10 +77,6 @@ final class Offers<P> {
     for (Message offer : offered) {
       if (!isOpen(offer) && !runner.isDraining) {
         String item = offer.text("item");
-        // A full list follows a broken connection, which is not the release's fault.
-        if (!items.flag("whole")) {
-          failIfPreparing(item);
-        }
         withdraw(item);
         Preparation<P> preparation = start(item, () -> runner.valueOf(runner.pool + "/" + item, offer));
         open.put(item, new Open<>(offer.number("token"), preparation));

@@ -242,7 +242,8 @@ public final class Codecs {
       new Field(4, "large", Label.PLAIN, FieldType.BOOL),
       new Field(5, "attempts", Label.PLAIN, FieldType.UINT32),
       new Field(6, "revision", Label.PLAIN, FieldType.INT64),
-      new Field(7, "headers", Label.REPEATED, HEADER));
+      new Field(7, "headers", Label.REPEATED, HEADER),
+      new Field(8, "failed", Label.PLAIN, FieldType.BOOL));
   private static final Codec ITEMS = new Codec(
       new Field(1, "pool", Label.PLAIN, FieldType.STRING),
       new Field(2, "whole", Label.PLAIN, FieldType.BOOL),
