@@ -132,6 +132,20 @@ class Deploys(Scenario):
         self.assertTrue(self.is_ready(only))
         self.stop(only)
 
+    def test_a_service_is_not_ready_before_it_has_prepared_one_of_its_own_items(self):
+        self.create("a")
+        only = self.replica("only", gate=f"{self.name}.go")
+        only.expect("preparing")
+        wait_until("it is not ready", lambda: not self.is_ready(only))
+        self.put(f"{self.name}.go")
+        only.expect("granted")
+        self.assertTrue(self.is_ready(only))
+        self.ask("/v3/kv/deleterange", key=encoded(f"{self.name}.go"))
+        self.put(f"{self.name}/b")
+        only.expect("preparing", 2)
+        self.assertTrue(self.is_ready(only))
+        self.stop(only)
+
     def test_a_service_that_fails_every_item_is_not_ready(self):
         self.create(*"abcdefgh")
         old = self.replica("old")

@@ -21,6 +21,9 @@ type poolHealth struct {
 	failed    map[string]bool
 	lastError string
 	hasLasted bool
+
+	preparing   int // the owned items that wait for Prepare
+	hasPrepared bool
 }
 
 func (h *poolHealth) onFailed(item string, failure error) {
@@ -38,6 +41,18 @@ func (h *poolHealth) onFailed(item string, failure error) {
 	}
 }
 
+func (h *poolHealth) addPreparing(change int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.preparing += change
+}
+
+func (h *poolHealth) onPrepared() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.hasPrepared = true
+}
+
 func (h *poolHealth) onLasted() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -47,9 +62,14 @@ func (h *poolHealth) onLasted() {
 func (h *poolHealth) err() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.hasLasted || len(h.failed) < failedItemsMax {
-		return nil
+	if !h.hasLasted && len(h.failed) >= failedItemsMax {
+		return newError(ErrNotApplied, "NOT_YET", "the service is not ready, because items of %s have failed and none has lasted %v; last %s",
+			subject("pool", h.pool), itemLastsAfter, h.lastError)
 	}
-	return newError(ErrNotApplied, "NOT_YET", "the service is not ready, because items of %s have failed and none has lasted %v; last %s",
-		subject("pool", h.pool), itemLastsAfter, h.lastError)
+	// An owned item has no prepare timeout, so a release that hangs would otherwise replace every replica that keeps its items.
+	if h.preparing > 0 && !h.hasPrepared {
+		return newError(ErrNotApplied, "NOT_YET", "the service is not ready, and waits for its first item of %s to be prepared",
+			subject("pool", h.pool))
+	}
+	return nil
 }

@@ -79,6 +79,10 @@ func (p *poolRole) awaitPrepared(j *job, item *Item) error {
 	if j.preparation == nil {
 		j.preparation = p.startPreparing(wire.OwnedItem{Item: j.Name, Value: item.Value}, func(error) {})
 	}
+	if !j.preparation.hasEnded() {
+		p.health.addPreparing(1)
+		defer p.health.addPreparing(-1)
+	}
 	select {
 	case <-j.preparation.done:
 	case <-item.Context().Done():
@@ -87,6 +91,7 @@ func (p *poolRole) awaitPrepared(j *job, item *Item) error {
 		return err
 	}
 	if j.preparation.failure == nil {
+		p.health.onPrepared()
 		item.Prepared = j.preparation.value
 		j.preparation.settle(true)
 	}

@@ -48,8 +48,8 @@ export class ServiceRun {
 
   /** The parts that keep it from being ready, each with its trouble if it has any. */
   get unready(): string[] {
-    const failing = [...this.#trackRecords].filter(([, { trouble }]) => trouble);
-    return [...this.awaited, ...failing.map(([subject, { trouble }]) => `${subject}: ${trouble}`)];
+    const failing = [...this.#trackRecords].filter(([, { awaited }]) => awaited);
+    return [...this.awaited, ...failing.map(([subject, { awaited }]) => `${subject}: ${awaited}`)];
   }
 
   requestStop(): void {
@@ -107,6 +107,7 @@ export class ServiceRun {
 
   #follow(subject: string, record: TrackRecord): void {
     this.#trackRecords.set(subject, record);
+    record.onPreparationEnded = () => this.changes.notify();
     record.onChange = () => {
       if (record.trouble) this.runtime.log("warn", `the service is not ready because of ${subject}: ${record.trouble}`);
       this.changes.notify();

@@ -105,7 +105,8 @@ export class Service implements AsyncDisposable {
 
   /**
    * It is true once the cluster has accepted all parts, until the service stops or fails. An outage does not take that back. It is false
-   * while a pool's worker has failed three items, and has never kept one for ten seconds.
+   * while a pool's worker has failed three items, and has never kept one for ten seconds. It is also false while the worker owns items,
+   * and has yet to prepare its first one.
    */
   get isReady(): boolean {
     return this.isHealthy && this.#run?.unready.length === 0;

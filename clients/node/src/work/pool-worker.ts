@@ -180,9 +180,10 @@ class PoolWorker extends Worker {
     if (!this.#offers) return undefined;
     const preparation = this.#preparations.get(assignment) ?? this.#offers.start(assignment.item, value);
     this.#preparations.set(assignment, preparation);
-    const result = await within(preparation.result, Infinity, preparation.signal);
+    const result = await this.pool.trackRecord.whilePreparing(within(preparation.result, Infinity, preparation.signal));
     if (!result || preparation.isCancelled) return { type: "interrupted" };
     if ("error" in result) return { type: "failed", error: result.error };
+    this.pool.trackRecord.onPrepared();
     this.#prepared.set(assignment, result.value);
     return undefined;
   }

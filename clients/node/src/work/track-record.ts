@@ -9,12 +9,37 @@ const FAILED_ITEMS_MAX = 3;
 
 /** Says whether a pool's worker fails everything, so that a service can stop its own deploy. */
 export class TrackRecord {
-  /** Why the worker is not ready. It is empty if it is. */
+  /** Why the worker's failures keep it from being ready. It is empty if they do not. */
   trouble = "";
   /** This is called when the trouble begins or ends. */
   onChange = ignore;
+  /** This is called when an owned item no longer waits for its preparation. */
+  onPreparationEnded = ignore;
   readonly #failed = new Set<string>();
   #hasLasted = false;
+  #preparing = 0;
+  #hasPrepared = false;
+
+  /** Why the worker is not ready. It is empty if it is. */
+  get awaited(): string {
+    // An owned item has no prepare timeout, so a release that hangs would otherwise replace every replica that keeps its items.
+    return this.trouble || (this.#preparing > 0 && !this.#hasPrepared ? "its worker has yet to prepare its first item" : "");
+  }
+
+  async whilePreparing<T>(preparation: Promise<T>): Promise<T> {
+    this.#preparing++;
+    try {
+      return await preparation;
+    } finally {
+      this.#preparing--;
+      this.onPreparationEnded();
+    }
+  }
+
+  onPrepared(): void {
+    this.#hasPrepared = true;
+    this.onPreparationEnded();
+  }
 
   onFailed(key: string, error: string): void {
     if (this.#hasLasted) return;

@@ -173,7 +173,8 @@ class BaseService(abc.ABC):
     def is_ready(self) -> bool:
         """This is true once all parts are declared and registered, until the service stops or fails. An outage does not take it back.
 
-        It is false while a pool's worker has failed three different items, and none has yet lasted 10 seconds.
+        It is false while a pool's worker has failed three different items, and none has yet lasted 10 seconds. It is also false while
+        the worker owns items, and has yet to prepare its first one.
         """
         run = self._run
         return run is not None and not run.is_stopping and not run.awaited()

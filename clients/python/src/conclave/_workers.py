@@ -374,9 +374,13 @@ class PoolWorker(Worker):
 
     async def _prepare(self, job: Job, is_too_late: Callable[[], bool]) -> tuple[str, Message] | None:
         async def wait_for(preparation: Preparation) -> None:
-            too_late = spawn(job.session.wait_until(is_too_late))
-            await asyncio.wait([preparation.task, too_late], return_when=asyncio.FIRST_COMPLETED)
-            too_late.cancel()
+            if not preparation.task.done():
+                too_late = spawn(job.session.wait_until(is_too_late))
+                with self._record.preparing_owned_item() if self._record else contextlib.nullcontext():
+                    await asyncio.wait([preparation.task, too_late], return_when=asyncio.FIRST_COMPLETED)
+                too_late.cancel()
+            if self._record and preparation.values:
+                self._record.on_prepared()
 
         if job.preparation:
             await wait_for(job.preparation)

@@ -347,6 +347,7 @@ public final class ConclaveService implements AutoCloseable {
   /**
    * Returns true once all parts are declared and registered, until the service stops or fails. It needs no term, item or task, and an
    * outage does not take it back. It is false while a pool's worker has failed three items, and has never kept one for 10 seconds.
+   * It is also false while the worker owns items, and has yet to prepare its first one.
    */
   public boolean isReady() {
     ServiceRun run = latest;

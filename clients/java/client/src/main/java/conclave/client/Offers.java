@@ -103,9 +103,14 @@ final class Offers<P> {
       }
       return granted.computeIfAbsent(item.unit, unit -> start(item.name(), item::value));
     });
+    int waiting = preparation.result.isDone() ? 0 : 1;
+    runner.trackRecord.addPreparing(waiting);
     try {
-      return preparation.take(item);
+      P value = preparation.take(item);
+      runner.trackRecord.onPrepared();
+      return value;
     } finally {
+      runner.trackRecord.addPreparing(-waiting);
       preparation.cancel();
       engine.monitor.run(() -> granted.remove(item.unit));
     }

@@ -16,7 +16,10 @@ final class TrackRecord {
   private final Consumer<String> onTrouble;
   private final Set<String> failed = new HashSet<>();
   private boolean hasLasted;
-  private volatile String trouble = "";
+  private String trouble = "";
+  /** The owned items that wait for their preparation. */
+  private int preparing;
+  private boolean hasPrepared;
 
   TrackRecord(String pool, Consumer<String> onTrouble) {
     this.pool = pool;
@@ -24,8 +27,20 @@ final class TrackRecord {
   }
 
   /** Returns why the worker is not ready, or an empty text. */
-  String trouble() {
+  synchronized String trouble() {
+    // An owned item has no prepare timeout, so a release that hangs would otherwise replace every replica that keeps its items.
+    if (trouble.isEmpty() && preparing > 0 && !hasPrepared) {
+      return "the worker of the pool '" + pool + "' has yet to prepare its first item";
+    }
     return trouble;
+  }
+
+  synchronized void addPreparing(int change) {
+    preparing += change;
+  }
+
+  synchronized void onPrepared() {
+    hasPrepared = true;
   }
 
   synchronized void onFailed(String item, String error) {
