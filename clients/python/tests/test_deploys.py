@@ -120,7 +120,7 @@ def test_a_service_says_why_it_is_not_ready_and_stays_ready_once_an_item_has_las
         assert service.is_ready
 
 
-def test_an_offer_that_ends_during_prepare_is_a_failure_and_three_make_a_service_unready(site, client, caplog):
+def test_an_offer_that_times_out_during_prepare_is_a_failure_and_three_make_a_service_unready(site, client, caplog):
     client.create_pool("p", shards=8, prepare_timeout=0.5)
     serving = background(client.serve, "p", lambda item: item.wait())
     eventually(lambda: client.get("/.conclave/owned/p/7"))
@@ -128,7 +128,7 @@ def test_an_offer_that_ends_during_prepare_is_a_failure_and_three_make_a_service
     service.serve("p", prepare=lambda offer: offer.wait())(lambda item: item.wait())
     with service:
         eventually(lambda: "the service is not ready" in caplog.text)
-        with raises(conclave.NotApplied, "TIMED_OUT", match="not prepared before its offer ended"):
+        with raises(conclave.NotApplied, "TIMED_OUT", match="not prepared within the pool's prepare timeout"):
             service.wait_until_ready(0)
         assert caplog.text.count("has failed: it was not prepared") >= 3
     client.drain()
