@@ -158,7 +158,9 @@ def test_many_jobs_share_a_session_and_a_limit_and_take_turns(site, client, monk
         eventually(lambda: client.describe_queue("q150").settings == {"attempts": 3})
 
 
-def test_a_busy_job_among_idle_ones_is_fetched_ahead(site, service, client):
+def test_a_busy_job_among_idle_ones_is_fetched_ahead(site, client):
+    # A worker fetches ahead only above 25 tasks a second for each handler, which a busy machine reaches only with few handlers.
+    service = conclave.Service(ttl=30, at_once=2)
     for number in range(50):
         service.job(f"q{number}")(lambda: None)
 
@@ -166,7 +168,7 @@ def test_a_busy_job_among_idle_ones_is_fetched_ahead(site, service, client):
         client.enqueue_many("q7", [""] * 128)
         return calls_started(site.cluster.servers[0], "Queues", "Consume") > 1
 
-    with service:
+    with service.client, service:
         eventually(has_raised_its_capacity)
 
 
