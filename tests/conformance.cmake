@@ -12,8 +12,8 @@ endif()
 # `make nightly ONLY=links` runs this one.
 list(REMOVE_ITEM conformance_classes LongLinks)
 
-# CI has time for the whole suite only in Python with threads, and for most of it in C++.
-# Go, Java and Node.js run these classes there, and a few of their own.
+# CI has time for the whole suite only in Python with threads.
+# The other languages run these classes there, and some add one or two of their own.
 set(conformance_core Faults InnerLocks Primitives Results Sickness)
 
 # conclave_conformance(NAME DRIVER [FLAGS flag ...] [ONLY class ...] [WITHOUT class ...]) adds the tests NAME.CLASS, and lists them in the variable NAME.

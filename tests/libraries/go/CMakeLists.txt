@@ -9,10 +9,10 @@ add_test(NAME go_client.slow_builds COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/
 add_test(NAME go_client.adapters COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/adapters_test.py ${server} Gocron)
 add_test(NAME go_client.shards COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/shards_test.py ${server})
 set(compiling_tests go_client.library go_client.adapters go_client.shards go_client.slow_builds go_client.driver.long go_client.driver.nightly)
-conclave_long_tests(go_client.library go_client.adapters go_client.shards)
-conclave_nightly_tests(go_client.slow_builds)
+conclave_long_tests(go_client.library go_client.shards)
+conclave_nightly_tests(go_client.adapters go_client.slow_builds)
 
-set(in_ci ${conformance_core} Deploys Path Streams Throughput)
+set(in_ci ${conformance_core} Deploys Path)
 set(long_classes ONLY ${in_ci})
 set(nightly_classes WITHOUT ${in_ci})
 # A fixture belongs to one tier, so each tier builds its own driver.

@@ -22,7 +22,7 @@ set_tests_properties(java_client.build.nightly PROPERTIES FIXTURES_SETUP java_cl
 # Two Mavens must not download into one repository at the same time.
 set_tests_properties(java_client.junit java_client.outside PROPERTIES RESOURCE_LOCK maven PROCESSORS 2)
 
-set(in_ci ${conformance_core} Path Prefetch Streams Workloads)
+set(in_ci ${conformance_core} Path)
 conclave_conformance(java_client.conformance "${driver}" ONLY ${in_ci})
 set(long_tests ${java_client.conformance} java_client.junit java_client.outside)
 set_tests_properties(${long_tests} PROPERTIES FIXTURES_REQUIRED java_client)

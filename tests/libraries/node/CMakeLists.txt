@@ -30,7 +30,7 @@ add_test(NAME node_client.long_links COMMAND ${python} ${conformance_runner} ${s
 set(nightly_tests node_client.long_links)
 set_tests_properties(${long_tests} ${nightly_tests} PROPERTIES LABELS interop TIMEOUT 900 SKIP_RETURN_CODE 77)
 
-set(in_ci ${conformance_core} Causes Families Keys Tls)
+set(in_ci ${conformance_core} Keys)
 set(long_classes ONLY ${in_ci})
 # clients/conformance/README.md says why these have no scenario for Node.
 set(nightly_classes WITHOUT ${in_ci} Judge Path Proxies Refusals)

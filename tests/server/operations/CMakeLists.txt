@@ -48,6 +48,7 @@ if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/old_age_test.py --conclave $<TARGET_FILE:conclave> --days 31 --minutes 10)
   set_tests_properties(operations.old_age PROPERTIES TIMEOUT 900 SKIP_RETURN_CODE 77 PROCESSORS 4 COST 600
     ENVIRONMENT STEPPED_CLOCK=$<TARGET_FILE:stepped_clock>)
-  conclave_long_tests(operations.low_space operations.old_age)
+  conclave_long_tests(operations.low_space)
+  conclave_nightly_tests(operations.old_age)
 endif()
 add_test(NAME operations.advice_is_tested COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/check_advice_is_tested.py)
