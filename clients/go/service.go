@@ -305,8 +305,8 @@ func (s *Service) Health() error {
 // task, and an outage does not take it back.
 //
 // A release that fails every item is not ready: that is while three different items of a pool have failed,
-// and none has yet been served for ten seconds. Nor is it nil while the worker owns items, and has yet to prepare its
-// first one. The service goes on serving meanwhile.
+// and none has yet been served for ten seconds. A service is also not ready while its worker owns items, and has yet to
+// prepare the first. The service goes on serving meanwhile.
 func (s *Service) Ready() error {
 	if err := s.Health(); err != nil {
 		return err
