@@ -21,15 +21,15 @@ final class Program implements AutoCloseable {
     command.addAll(List.of(options));
     command.addAll(List.of(
         "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx64m", "-cp", System.getProperty("java.class.path"), main.getName(), endpoints));
-    process = new ProcessBuilder(command).redirectErrorStream(true).start();
-    Thread reader = new Thread(() -> process.inputReader(UTF_8).lines().forEach(line -> {
+    // The streams stay apart, because the JVM reports an uncaught error in pieces, and a line that is told could land between them.
+    process = new ProcessBuilder(command).start();
+    Thread.ofPlatform().daemon().start(() -> process.errorReader(UTF_8).lines().forEach(line -> System.out.println(name + " " + line)));
+    Thread.ofPlatform().daemon().start(() -> process.inputReader(UTF_8).lines().forEach(line -> {
       System.out.println(name + " " + line);
       if (line.startsWith("> ")) {
         lines.add(name + line.substring(1));
       }
     }));
-    reader.setDaemon(true);
-    reader.start();
   }
 
   /** Runs a Spring application with a client as a bean. */
