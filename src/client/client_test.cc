@@ -103,6 +103,27 @@ TEST_F(ClientTest, ASilentServerIsLeftBeforeTheSessionIsInJeopardy) {
   EXPECT_EQ(std::ranges::count(states.all(), State::kJeopardy), 0);
 }
 
+TEST_F(ClientTest, SessionsThatFollowEachOtherShareAStreamThatEndsAfterTheLast) {
+  for (int i = 0; i < 20; ++i) (void)open();
+  // A busy machine may stall this thread for so long that a stream ends.
+  EXPECT_LE(cluster.counts().streams, 3U);
+  EXPECT_TRUE(eventually([&] { return cluster.streams() == std::vector<size_t>{0, 0}; }));
+}
+
+TEST_F(ClientTest, AServerThatFallsSilentBetweenSessionsIsLeft) {
+  (void)open();
+  cluster.silence_connected_servers();
+  EXPECT_TRUE(client.open_session({.ttl = 1s}));
+}
+
+TEST_F(ClientTest, AServerThatFallsSilentBeforeTheLastCloseIsLeft) {
+  {
+    const Session session = open({.ttl = 3s});
+    cluster.silence_connected_servers();
+  }
+  EXPECT_EQ(cluster.sessions(), 0U) << "the other server has closed it";
+}
+
 TEST_F(ClientTest, AServerThatRenewsNothingIsLeft) {
   const Session session = open({.ttl = 1s});
   cluster.set_renewing(false);

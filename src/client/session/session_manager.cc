@@ -472,8 +472,7 @@ void SessionManager::shut_down() {
   local_ids_.clear();
   deadlines_.clear();
   session_ttls_.clear();
-  stream_.set_needed(false);
-  stream_.tick(loop_.now());
+  stream_.shut_down();
 }
 
 // ---- The stream ----

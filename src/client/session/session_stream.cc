@@ -23,6 +23,9 @@ constexpr Duration kLoginTimeoutMin = 4s;
 // time.
 constexpr Duration kHurriedConnectTimeout = 500ms;
 constexpr Duration kProbeInterval = 10s;
+// Each enqueue has a session of its own. Without this, a loop of them would pay for a backoff and a new connection in
+// each round.
+constexpr Duration kLinger = 1s;
 // The reconnect backoff. Even the first failover waits briefly, so that the clients of a dead server do not all
 // reconnect at once.
 constexpr Duration kBackoffMin = 20ms;
@@ -52,7 +55,15 @@ SessionStream::SessionStream(net::Loop& loop, UnaryCaller& calls, uint64_t seed,
 SessionStream::~SessionStream() = default;
 
 void SessionStream::set_needed(bool wanted) {
-  is_needed_ = wanted;
+  if (wanted == std::exchange(is_needed_, wanted)) return;
+  if (!wanted) unneeded_since_ = loop_.now();
+  // The server may have hung since the last session.
+  if (wanted && call_) await_first_response(loop_.now());
+}
+
+void SessionStream::shut_down() {
+  is_needed_ = false;
+  if (call_) disconnect(loop_.now());
 }
 
 void SessionStream::set_response_timeout(Duration response_timeout) {
@@ -154,6 +165,19 @@ Instant SessionStream::probe_at() const {
   return std::max(last_response_at_, idle_since_) + kProbeInterval;
 }
 
+void SessionStream::postpone_probe(Instant now) {
+  idle_since_ = now;
+  // The sessions are all opening, attaching or closing, so the request had no reason to wait. Without this, nothing
+  // would leave a server that hangs at the last close, and the next sessions would time out there.
+  if (unanswered_since_ != kNever) await_first_response(unanswered_since_);
+}
+
+void SessionStream::await_first_response(Instant since) {
+  opened_at_ = since;
+  last_response_at_ = kNever;
+  unanswered_since_ = kNever;
+}
+
 Instant SessionStream::silent_since() const {
   if (last_response_at_ == kNever) return opened_at_;
   if (pending_keep_alives_.empty()) return kNever;
@@ -171,6 +195,11 @@ Instant SessionStream::failover_deadline() const {
   return since == kNever ? kNever : since + patience();
 }
 
+Instant SessionStream::linger_deadline() const {
+  if (!call_) return kNever;
+  return is_blameless_ && !is_broken_ ? unneeded_since_ + kLinger : Instant{};
+}
+
 Instant SessionStream::next_inquiry_at() const {
   const Instant since = std::min(unrenewed_since_, silent_since());
   if (since == kNever || servers_.given().size() == 1) return kNever;
@@ -185,7 +214,7 @@ bool SessionStream::is_at_replaced_leader(Instant now) {
 }
 
 Instant SessionStream::next_deadline() const {
-  if (!is_needed_) return call_ ? Instant{} : kNever;
+  if (!is_needed_) return linger_deadline();
   if (!call_) return next_connect_at_;
   if (is_broken_ || side_calls_->has_results()) return Instant{};
   return std::min({failover_deadline(), renew_beside_at(), next_inquiry_at()});
@@ -193,7 +222,7 @@ Instant SessionStream::next_deadline() const {
 
 void SessionStream::tick(Instant now) {
   if (!is_needed_) {
-    if (call_) disconnect(now);
+    if (now >= linger_deadline()) disconnect(now);
     return;
   }
   if (call_) side_calls_->tick();
@@ -299,10 +328,8 @@ void SessionStream::connect(Instant now) {
   };
   channel_ = new_channel();
   side_calls_ = std::make_unique<SideCalls>(loop_, new_channel);
-  opened_at_ = now;
-  last_response_at_ = kNever;
+  await_first_response(now);
   unrenewed_since_ = kNever;
-  unanswered_since_ = kNever;
   is_broken_ = false;
   call_ = channel_->open(rpc::sessions::kSession.path,
                          {.on_message = [this](ByteView message) { on_message(message); },

@@ -44,8 +44,9 @@ class SessionStream {
   SessionStream& operator=(const SessionStream&) = delete;
   ~SessionStream();
 
-  // Sets whether any session needs the stream.
+  // Sets whether any session needs the stream. One that works is kept a little longer, for the next session.
   void set_needed(bool wanted);
+  void shut_down();
   void set_response_timeout(Duration response_timeout);
 
   [[nodiscard]] bool is_connected() const { return call_ != nullptr; }
@@ -57,10 +58,7 @@ class SessionStream {
   // Returns when an idle stream should send a keep-alive to check that the server is alive.
   [[nodiscard]] Instant probe_at() const;
   // Called when a probe is due but no session can send a keep-alive.
-  void postpone_probe(Instant now) {
-    idle_since_ = now;
-    unanswered_since_ = kNever;
-  }
+  void postpone_probe(Instant now);
 
   // Called at the end of each event-loop iteration.
   void tick(Instant now);
@@ -89,11 +87,15 @@ class SessionStream {
   void on_message(ByteView message);
   void on_finished(const net::GrpcStatus& status);
   void on_keep_alive_result(Instant now, const v1::SessionsKept& kept);
+  // Gives the server as long to answer as on a stream that was opened at `since`.
+  void await_first_response(Instant since);
   // Returns since when the server owes an answer that needs no waiting, or kNever.
   [[nodiscard]] Instant silent_since() const;
   // Returns how long the current server may be silent.
   [[nodiscard]] Duration patience() const;
   [[nodiscard]] Instant failover_deadline() const;
+  // Returns when to end a stream that no session needs.
+  [[nodiscard]] Instant linger_deadline() const;
   // Returns when to ask the inquiry about the current server, or kNever.
   [[nodiscard]] Instant next_inquiry_at() const;
   [[nodiscard]] bool is_at_replaced_leader(Instant now);
@@ -134,12 +136,13 @@ class SessionStream {
   Instant inquired_at_{};
   Instant asked_beside_at_{};
   Instant renewed_beside_at_{};
-  bool is_broken_ = false;     // The stream has ended, and tick() will clean up.
-  bool is_blameless_ = false;  // If the stream ends now, that says nothing against the server.
+  bool is_broken_ = false;                  // The stream has ended, and tick() will clean up.
+  bool is_blameless_ = false;               // If the stream ends now, that says nothing against the server.
   bool has_short_connect_timeout_ = false;  // Learned addresses wait for this given one to fail.
   Instant opened_at_{};
   Instant last_response_at_ = kNever;  // kNever until the first response
   Instant idle_since_{};
+  Instant unneeded_since_{};
   Instant unanswered_since_ = kNever;              // when the first request after the last response was sent
   Instant unrenewed_since_ = kNever;               // set while the server responds but fails to renew sessions
   std::deque<SentKeepAlive> pending_keep_alives_;  // unanswered keep-alives, oldest first
