@@ -204,28 +204,31 @@ void Store::write_batch(const Batch& batch, int64_t now_ms) {
   for (const Gap& gap : batch.gaps) add_gap(manifest_.gaps, gap);
   for (const auto& [stream, records] : batch.brief) append(stream, records, batch, now_ms);
   std::map<StreamId, std::string> out;
-  for (const auto& [stream, records] : batch.ended) out[stream] = with_known_starts(records);
+  for (const auto& [stream, records] : batch.ended) end_open_grants(stream, records, out);
   update_open_grants(batch, out);
   for (const auto& [stream, records] : out) append(stream, records, batch, now_ms);
   is_changed_ = is_changed_ || !out.empty() || batch.through.index > manifest_.last.index;
   manifest_.last.index = std::max(manifest_.last.index, batch.through.index);
 }
 
-// After a restart or a gap, only this store knows when a grant began.
-std::string Store::with_known_starts(ByteView records) {
-  if (open_.empty()) return std::string(records);
-  std::string out;
-  out.reserve(records.size());
+// After a restart or a gap, only this store knows when a grant began, and in which stream. The name may belong to
+// another namespace by now. If the end went there and was lost, no gap of the grant's own stream would explain it.
+void Store::end_open_grants(StreamId stream, ByteView records, std::map<StreamId, std::string>& out) {
+  std::string& own = out[stream];
+  if (open_.empty()) {
+    own += records;
+    return;
+  }
+  own.reserve(own.size() + records.size());
   for_each_record(records, [&](Record& record, ByteView bytes) {
     const auto known = open_.extract(record.id());
     if (known.empty()) {
-      out += bytes;
+      own += bytes;
       return;
     }
     record.improve_begin(decoded(known.mapped().record));
-    encode(record, out);
+    encode(record, out[known.mapped().stream]);
   });
-  return out;
 }
 
 void Store::update_open_grants(const Batch& batch, std::map<StreamId, std::string>& out) {

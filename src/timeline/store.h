@@ -69,7 +69,7 @@ class Store {
   bool index_block(SegmentInfo& segment, const Block& block);
 
   void write_batch(const Batch& batch, int64_t now_ms);
-  [[nodiscard]] std::string with_known_starts(ByteView records);
+  void end_open_grants(StreamId stream, ByteView records, std::map<StreamId, std::string>& out);
   void update_open_grants(const Batch& batch, std::map<StreamId, std::string>& out);
   void end_unlisted_grants(const Batch& batch, const std::set<uint64_t>& listed, std::map<StreamId, std::string>& out);
   void append(StreamId stream, ByteView records, const Batch& batch, int64_t now_ms);

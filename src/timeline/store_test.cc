@@ -172,6 +172,23 @@ TEST_F(StoreTest, AGrantWhoseEndIsLostIsNotShownAsOpenWhileTheLogIsReplayed) {
   EXPECT_EQ(ask(), (Lines{"lost 1-3 unknown", "lasting 2-0 ", "gap 2-3 disk"}));
 }
 
+TEST_F(StoreTest, AGrantEndsInTheStreamInWhichItBegan) {
+  const Record grant = begin_long("a");
+  write(true);
+  reopen();
+  disk_.fails = true;
+  end(grant, stream_of(7, false));
+  write();
+  disk_.fails = false;
+  write(true);
+  reopen();
+  store_->write({}, {.generation = 5});
+  EXPECT_EQ(ask(), Lines{"gap 1-2 disk"}) << "it is not shown as open";
+  skip_to(50);
+  write();
+  EXPECT_EQ(decoded(store_->query({}).records.at(0)).lost_after, 1U);
+}
+
 TEST_F(StoreTest, AFloodPushesOutOnlyItsOwnLike) {
   limits_.bytes_max = 256 << 10;
   reopen();
