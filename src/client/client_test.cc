@@ -124,6 +124,17 @@ TEST_F(ClientTest, AServerThatFallsSilentBeforeTheLastCloseIsLeft) {
   EXPECT_EQ(cluster.sessions(), 0U) << "the other server has closed it";
 }
 
+TEST_F(ClientTest, AHangAtTheLastCloseMakesANewStreamToALoneEndpoint) {
+  FakeCluster balancer(1);
+  auto behind = Client::open({.endpoints = balancer.endpoints(), .request_timeout = 3s});
+  {
+    const auto session = behind->open_session({.ttl = 1s});
+    ASSERT_TRUE(session);
+    balancer.set_silent(true);
+  }
+  EXPECT_GT(balancer.counts().streams, 1U);
+}
+
 TEST_F(ClientTest, AServerThatRenewsNothingIsLeft) {
   const Session session = open({.ttl = 1s});
   cluster.set_renewing(false);

@@ -161,7 +161,9 @@ void SessionStream::keep_alive(Instant now, std::vector<int64_t> sessions) {
 Instant SessionStream::probe_at() const {
   if (!call_ || last_response_at_ == kNever || !pending_keep_alives_.empty()) return kNever;
   // An operation may rightly wait, so only a keep-alive can show that the server is silent.
-  if (unanswered_since_ != kNever && servers_.given().size() > 1) return unanswered_since_ + limits::kSuspectAfter;
+  // With one endpoint there is no other server to ask meanwhile, so there is less hurry.
+  if (unanswered_since_ != kNever)
+    return unanswered_since_ + (servers_.given().size() > 1 ? Duration(limits::kSuspectAfter) : response_timeout_);
   return std::max(last_response_at_, idle_since_) + kProbeInterval;
 }
 
