@@ -254,7 +254,7 @@ simulated_range(deploys deploys "--seeds;1-10" "${deploys_range}")
 # tests/libraries/cpp_and_python replays what this suite writes.
 simulation(vectors.twice vectors --seeds 1-2 --seconds 10 --twice)
 
-conclave_long_tests(simulate.layers.calm)
+conclave_nightly_tests(simulate.layers.calm)
 
 # The seeds that once found a bug.
 foreach(suite raft node layers timeline all)

@@ -12,7 +12,7 @@ endif()
 # `make nightly ONLY=links` runs this one.
 list(REMOVE_ITEM conformance_classes LongLinks)
 
-# CI has time for the whole suite only in Python with threads.
+# CI has time for most of the suite only in Python with threads.
 # The other languages run these classes there, and some add one or two of their own.
 set(conformance_core Faults InnerLocks Primitives Results Sickness)
 

@@ -40,4 +40,5 @@ conclave_test(teams_test
     namespaces/neighbours_test.cc namespaces/ownership_test.cc namespaces/task_outputs_test.cc
     namespaces/families_test.cc
   DEPENDS conclave_api
-  LONG "Greedy.*:OneTeam.*")
+  # Greedy runs over gRPC, JSON and batches, in this order.
+  LONG "Greedy.*/0:OneTeam.*" NIGHTLY "Greedy.*/1:Greedy.*/2")

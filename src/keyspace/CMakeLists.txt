@@ -21,7 +21,7 @@ conclave_test(keyspace_test
   SOURCES interface_test.cc common/key_set_test.cc store/key_tree_leases_test.cc store/key_tree_test.cc keyspace_test.cc store/range_cost_test.cc common/requests_test.cc watch/watch_test.cc
     commands/claim_order_test.cc commands/purpose_test.cc tables/namespaces_test.cc
   DEPENDS conclave_keyspace_model
-  LONG "Namespaces.TheRangesAreExactly*")
+  NIGHTLY "Namespaces.TheRangesAreExactly*")
 
 # Prints one number that every compiler and optimisation level must agree on.
 conclave_binary(keyspace_digest SOURCES testing/digest_main.cc DEPENDS conclave_keyspace_model)

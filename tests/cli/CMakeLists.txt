@@ -42,8 +42,8 @@ set_tests_properties(commands.causes PROPERTIES PROCESSORS 5)
 set_tests_properties(commands.secrets commands.teams PROPERTIES PROCESSORS 2)
 commands_test(supervision.sample supervision_test.py Sample)
 commands_test(supervision.whole supervision_test.py Whole)
-conclave_nightly_tests(commands.causes commands.move.whole commands.controls.five_machines)
-conclave_long_tests(commands.secrets commands.teams commands.workers.many commands.supervision.whole)
+conclave_nightly_tests(commands.causes commands.move.whole commands.controls.five_machines commands.supervision.whole)
+conclave_long_tests(commands.secrets commands.teams commands.workers.many)
 # The source is Debian's etcd 3.4, or a current one that tools/etcd builds. The test is skipped if that is not there.
 foreach(etcd debian current)
   add_test(NAME commands.import.${etcd}

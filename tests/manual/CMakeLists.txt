@@ -13,7 +13,7 @@ add_test(NAME manual.browser COMMAND python3 ${CMAKE_SOURCE_DIR}/tools/docs/make
 set_tests_properties(manual.site manual.browser PROPERTIES PROCESSORS 2 TIMEOUT 1200 COST 100 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 set_tests_properties(manual.site PROPERTIES FIXTURES_SETUP site)
 set_tests_properties(manual.browser PROPERTIES FIXTURES_REQUIRED site RESOURCE_LOCK browser SKIP_RETURN_CODE 77)
-conclave_long_tests(manual.site manual.browser)
+conclave_nightly_tests(manual.site manual.browser)
 
 foreach(language Python Go Java TypeScript)
   add_test(NAME manual.front_page.${language}

@@ -119,6 +119,6 @@ set(nightly_tests ${interop_tests} ${long_tests})
 list(REMOVE_DUPLICATES nightly_tests)
 list(FILTER nightly_tests INCLUDE REGEX "^interop\\.grpc|\\.(OneServerTls|ThreeServers|LeaderKilled|1\\.tls|3)$")
 list(REMOVE_ITEM long_tests ${nightly_tests})
+conclave_long_tests(${long_tests})
 # `etcdctl check perf` takes a minute.
-conclave_long_tests(${long_tests} interop.etcdctl.Checks)
-conclave_nightly_tests(${nightly_tests} PROGRAMS ${grpc_programs})
+conclave_nightly_tests(${nightly_tests} interop.etcdctl.Checks PROGRAMS ${grpc_programs})

@@ -55,9 +55,9 @@ foreach(interface ${interfaces})
     WITHOUT Path Streams)
   set(tests ${python_client.conformance.${interface}})
   set_tests_properties(${tests} PROPERTIES WORKING_DIRECTORY ${python_client})
-  # Both interfaces run on one engine, so CI repeats only a part with asyncio.
+  # Both interfaces run on one engine, so CI repeats only a part with asyncio. It also leaves out the two heavy loads.
   foreach(test IN LISTS tests)
-    if(interface STREQUAL asyncio AND NOT test MATCHES "\\.(Primitives|Watches)$")
+    if(test MATCHES "\\.(Throughput|Zones)$" OR (interface STREQUAL asyncio AND NOT test MATCHES "\\.(Primitives|Watches)$"))
       conclave_nightly_tests(${test})
     elseif(NOT test MATCHES "threads\\.(Faults|Primitives)$")
       conclave_long_tests(${test})

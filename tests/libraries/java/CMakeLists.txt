@@ -24,11 +24,11 @@ set_tests_properties(java_client.junit java_client.outside PROPERTIES RESOURCE_L
 
 set(in_ci ${conformance_core} Path)
 conclave_conformance(java_client.conformance "${driver}" ONLY ${in_ci})
-set(long_tests ${java_client.conformance} java_client.junit java_client.outside)
+set(long_tests ${java_client.conformance} java_client.junit)
 set_tests_properties(${long_tests} PROPERTIES FIXTURES_REQUIRED java_client)
 conclave_long_tests(java_client.build ${long_tests})
 
 conclave_conformance(java_client.conformance "${driver}" WITHOUT ${in_ci})
-set(nightly_tests ${java_client.conformance} java_client.fallback)
+set(nightly_tests ${java_client.conformance} java_client.fallback java_client.outside)
 set_tests_properties(${nightly_tests} PROPERTIES FIXTURES_REQUIRED java_client_nightly DEPENDS java_client.build)
 conclave_nightly_tests(java_client.build.nightly ${nightly_tests})

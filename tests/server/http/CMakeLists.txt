@@ -10,11 +10,9 @@ add_test(NAME http.streams
 set_tests_properties(http.clients http.browser http.console_server http.streams PROPERTIES LABELS interop TIMEOUT 600 SKIP_RETURN_CODE 77
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 set_tests_properties(http.browser PROPERTIES PROCESSORS 3 RESOURCE_LOCK browser COST 300)
-set(json_http2 python3 ${CMAKE_CURRENT_SOURCE_DIR}/json_http2.py --conclave $<TARGET_FILE:conclave>
-  --driver $<TARGET_FILE:differential>)
-add_test(NAME http.json_http2.short COMMAND ${json_http2} --requests 5000)
-add_test(NAME http.json_http2 COMMAND ${json_http2} --requests 20000)
-set_tests_properties(http.json_http2.short http.json_http2 PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 600 SKIP_RETURN_CODE 77
+add_test(NAME http.json_http2
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/json_http2.py --conclave $<TARGET_FILE:conclave> --driver $<TARGET_FILE:differential> --requests 20000)
+set_tests_properties(http.json_http2 PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 600 SKIP_RETURN_CODE 77
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
-conclave_long_tests(http.clients http.browser http.json_http2.short)
+conclave_long_tests(http.clients http.browser)
 conclave_nightly_tests(http.json_http2)

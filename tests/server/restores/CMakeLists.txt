@@ -20,5 +20,5 @@ foreach(class Alone OneOfThree TwoOfThree ThreeOfThree Waiting LostForGood)
   set_tests_properties(restores.doubtful_starts.${class} PROPERTIES TIMEOUT 900
     ENVIRONMENT "FAILING_READS_LIBRARY=$<TARGET_FILE:failing_reads>;HANGING_DISK=$<TARGET_FILE:hanging_disk>")
 endforeach()
-conclave_waiting_tests(restores restores.doubtful_starts.Alone)
-conclave_nightly_tests(restores.doubtful_starts.OneOfThree restores.doubtful_starts.TwoOfThree restores.doubtful_starts.ThreeOfThree)
+conclave_nightly_tests(restores.doubtful_starts.Alone restores.doubtful_starts.OneOfThree restores.doubtful_starts.TwoOfThree
+  restores.doubtful_starts.ThreeOfThree)
