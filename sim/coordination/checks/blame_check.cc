@@ -105,7 +105,8 @@ void BlameCheck::on_failed(const Step& step, const Name& name, const QueueHistor
                            const QueueHistory::Owner& owner) {
   const v1::Failed& failed = step.request->failed();
   // The worker's server knows the assignment, and so any alarm that is older.
-  if (failed.was_refused() || (!quota_alarms_.empty() && full_since_ < owner.assigned_at)) return;
+  const bool is_quota_full = !quota_alarms_.empty() && full_since_ < owner.assigned_at;
+  if (failed.was_refused() || (is_quota_full && !failed.do_not_retry())) return;
   Attempts& attempts = attempts_[name];
   ++attempts.failures;
   if (was_quota_ever_tight_) return;

@@ -2,7 +2,7 @@
 // sessions, how many attempts each task must have used and how many it may have used:
 // - An innocent task is never dead, and no worker is told of attempts that its task has not used.
 // - A task is innocent of a loss in company or right after an outage, of a refusal, and of anything while the quota is
-//   full. Putting it again forgets its failures.
+//   full, unless its worker asks for no retry. Putting it again forgets its failures.
 // - The last failure moves a task to the dead-letter queue.
 #pragma once
 
