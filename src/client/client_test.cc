@@ -135,6 +135,25 @@ TEST_F(ClientTest, AHangAtTheLastCloseMakesANewStreamToALoneEndpoint) {
   EXPECT_GT(balancer.counts().streams, 1U);
 }
 
+TEST_F(ClientTest, ACloseGetsItsFullTimeAfterARequestThatWaited) {
+  FakeCluster balancer(1);
+  auto behind = Client::open({.endpoints = balancer.endpoints()});
+  {
+    // The server may be silent for three seconds. They end during the close, if they count from the lock's request.
+    auto session = behind->open_session({.ttl = 9s});
+    ASSERT_TRUE(session);
+    balancer.set_silent(true);
+    session->lock("a", {}, [](std::expected<Hold, Error>) {});
+    std::this_thread::sleep_for(2400ms);
+    balancer.set_silent(false);
+    balancer.on_request([](const v1::SessionRequest& request) {
+      if (request.has_close()) std::this_thread::sleep_for(1s);
+    });
+  }
+  EXPECT_EQ(balancer.sessions(), 0U);
+  EXPECT_EQ(balancer.counts().streams, 1U);
+}
+
 TEST_F(ClientTest, AServerThatRenewsNothingIsLeft) {
   const Session session = open({.ttl = 1s});
   cluster.set_renewing(false);

@@ -76,7 +76,8 @@ bool SessionStream::is_congested() const {
 
 void SessionStream::send(const v1::SessionRequest& request) {
   if (!call_) return;
-  unanswered_since_ = std::min(unanswered_since_, loop_.now());
+  last_request_at_ = loop_.now();
+  unanswered_since_ = std::min(unanswered_since_, last_request_at_);
   if (request.has_close()) side_calls_->cancel_enqueue(request.session());
   if (!SideCalls::is_large_enqueue(request)) return call_->send(request.SerializeAsString());
   side_calls_->enqueue(events_.identity_of(request.session()), request,
@@ -169,9 +170,10 @@ Instant SessionStream::probe_at() const {
 
 void SessionStream::postpone_probe(Instant now) {
   idle_since_ = now;
-  // The sessions are all opening, attaching or closing, so the request had no reason to wait. Without this, nothing
-  // would leave a server that hangs at the last close, and the next sessions would time out there.
-  if (unanswered_since_ != kNever) await_first_response(unanswered_since_);
+  // The sessions are all opening, attaching or closing, so the last request had no reason to wait, though earlier ones
+  // may have had. Without this, nothing would leave a server that hangs at the last close, and the next sessions would
+  // time out there.
+  if (unanswered_since_ != kNever) await_first_response(last_request_at_);
 }
 
 void SessionStream::await_first_response(Instant since) {
@@ -277,15 +279,16 @@ void SessionStream::on_login(const UnaryCaller::Answer& answer) {
       answer.status.ok() ? "" : fmt::format("{}: {}", servers_.at(answer.endpoint).text(), answer.status.message),
       answer.status);
   login_refusal_ = is_wrong_password(answer.status) ? last_failure_ : "";
-  if (!is_needed_) return;
   // A stream stays authenticated as the user that opened it, so a new auth token needs a new stream.
   if (call_ && !awaits_login_ && auth_token_ == unary_caller_.token()) return;
+  // That includes one that lingers, or the next session would be refused there.
+  is_broken_ = true;
+  if (!is_needed_) return;
   // A rotation may revoke even the new token at once, if `user sign-out` follows `user passwd`.
   is_login_conclusive_ = !login_refusal_.empty() ||
                          (awaits_login_ && !unary_caller_.token().empty() && !unary_caller_.has_password_file());
   has_tried_login_ = true;
   is_blameless_ = true;
-  is_broken_ = true;
   next_connect_at_ = loop_.now();
 }
 

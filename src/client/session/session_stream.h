@@ -141,6 +141,7 @@ class SessionStream {
   bool has_short_connect_timeout_ = false;  // Learned addresses wait for this given one to fail.
   Instant opened_at_{};
   Instant last_response_at_ = kNever;  // kNever until the first response
+  Instant last_request_at_{};
   Instant idle_since_{};
   Instant unneeded_since_{};
   Instant unanswered_since_ = kNever;              // when the first request after the last response was sent
