@@ -1,4 +1,5 @@
 """Exclusive locks under faults of clients, servers and the network."""
+import functools
 import itertools
 import signal
 import socket
@@ -76,6 +77,38 @@ class Faults(Scenario):
         finally:
             in_use.process.send_signal(signal.SIGCONT)
         self.cluster.wait_healthy()
+
+    def test_a_server_that_hangs_at_any_request_of_an_enqueue_is_left(self):
+        self.open_queue(self.name)
+        # An enqueue may open a session and close it again. A session that is closing sends no keep-alive.
+        for answered in range(3):
+            with self.subTest(answered=answered):
+                self.check_enqueues_after_a_hang(answered)
+
+    def check_enqueues_after_a_hang(self, answered):
+        requests, hung = None, []
+
+        def pieces(server, source, is_request):
+            for data in as_it_comes(source, is_request):
+                if is_request and requests is not None and next(requests) == answered:
+                    hung.append(server)
+                if server not in hung:
+                    yield data
+
+        ways = [self.enterContext(Proxy([server], pieces=functools.partial(pieces, server))) for server in self.cluster.servers]
+        driver = self.driver(ttl=SHORT_TTL, endpoints=",".join(proxy.endpoint for proxy in ways))
+
+        def enqueue():
+            began = time.monotonic()
+            self.assertEqual(driver.answer_to("enqueue", task="t")["event"], "enqueued", driver.lines[-6:])
+            self.assertLess(time.monotonic() - began, 20, "it has waited for its timeout")
+
+        enqueue()
+        requests = itertools.count()
+        while not hung:
+            enqueue()
+        enqueue()
+        self.finish(driver)
 
     def test_holder_and_waiter_survive_the_death_of_each_server(self):
         holder, waiter = self.line_up(self.driver(), self.driver())
