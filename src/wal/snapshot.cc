@@ -114,7 +114,10 @@ Status remove_unfinished_snapshots(env::Disk& disk) {
   // A killed process may have left unsynced directory entries. Sync them before recovery relies on them.
   Status synced = disk.sync_directory(kSnapshotDirectory);
   if (!synced && synced.error().code == ErrorCode::kNotFound) return {};
-  return synced;
+  RETURN_IF_ERROR(synced);
+  // If the directory is empty, the process may have died before ensure_directory() synced its name. A power cut could
+  // then take all later snapshots.
+  return names.empty() ? disk.sync_directory("") : Status();
 }
 
 Status remove_abandoned_transfers(env::Disk& disk, const SnapshotSurvey& survey) {
