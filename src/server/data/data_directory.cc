@@ -13,6 +13,7 @@
 #include "server/data/catch_up_mark.h"
 #include "server/data/formation_files.h"
 #include "server/data/prepared_state.h"
+#include "server/data/sync_parents.h"
 #include "timeline/store.h"
 #include "wal/blank.h"
 #include "wal/log.h"
@@ -228,6 +229,7 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
   directory.identity.boot = next_boot(std::max({stored_boot, options.doubtful_boot, options.boot_to_exceed}),
                                       clock.wall_milliseconds(), env::PosixRandom().next());
   if (!surveyed) return leave_in_doubt(std::move(directory), {.error = surveyed.error().message});
+  if (was_blank) sync_parents(path);
   const bool is_boot_recorded = !was_blank && stored && stored_boot == options.doubtful_boot;
   if (!is_boot_recorded) RETURN_IF_ERROR(write_identity(disk, directory.identity));
 

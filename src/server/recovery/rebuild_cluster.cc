@@ -13,6 +13,7 @@
 #include "server/data/data_directory.h"
 #include "server/data/formation_files.h"
 #include "server/data/prepared_state.h"
+#include "server/data/sync_parents.h"
 #include "server/recovery/old_directory.h"
 #include "server/recovery/restored_join.h"
 
@@ -56,6 +57,7 @@ Result<std::unique_ptr<env::PosixDisk>> begin_directory(const std::string& path)
     if (error) return fail(ErrorCode::kIo, "{}/{}: {}", path, name, error.message());
   }
   RETURN_IF_ERROR(disk->sync_directory(""));
+  sync_parents(path);
   return disk;
 }
 

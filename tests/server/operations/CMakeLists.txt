@@ -38,6 +38,13 @@ conclave_waiting_tests(operations operations.unattended)
 # In a network namespace of its own.
 add_test(NAME operations.open_ports COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/open_ports_test.py --conclave $<TARGET_FILE:conclave>)
 set_tests_properties(operations.open_ports PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+# The leak sanitizer does not work under strace.
+if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
+  add_test(NAME operations.new_directories
+    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/new_directories_test.py --conclave $<TARGET_FILE:conclave>)
+  set_tests_properties(operations.new_directories PROPERTIES TIMEOUT 300)
+  conclave_long_tests(operations.new_directories)
+endif()
 # These measure memory, which a sanitizer changes.
 if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
   add_test(NAME operations.low_space COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/low_space_test.py --conclave $<TARGET_FILE:conclave>)
