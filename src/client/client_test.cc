@@ -110,6 +110,16 @@ TEST_F(ClientTest, SessionsThatFollowEachOtherShareAStreamThatEndsAfterTheLast) 
   EXPECT_TRUE(eventually([&] { return cluster.streams() == std::vector<size_t>{0, 0}; }));
 }
 
+TEST_F(ClientTest, TheStreamAfterAPauseGoesToTheSameServer) {
+  const auto streams_of_a_session = [&] {
+    const Session session = open();
+    return cluster.streams();
+  };
+  const std::vector<size_t> first = streams_of_a_session();
+  ASSERT_TRUE(eventually([&] { return cluster.streams() == std::vector<size_t>{0, 0}; }));
+  EXPECT_EQ(streams_of_a_session(), first);
+}
+
 TEST_F(ClientTest, AServerThatFallsSilentBetweenSessionsIsLeft) {
   (void)open();
   cluster.silence_connected_servers();

@@ -355,6 +355,8 @@ void SessionStream::disconnect(Instant now) {
   side_calls_.reset();
   channel_.reset();  // The connection may be dead too, so do not reuse it.
   pending_keep_alives_.clear();
+  // If it went on to the next server after each pause, a slow loop of enqueues would keep meeting one that hangs.
+  if (!is_needed_ && is_blameless_ && !is_broken_) return events_.on_disconnected(now);
   ++consecutive_failures_;  // reset when a stream works
   if (is_needed_ && !is_blameless_) servers_.on_failure(endpoint_index_);
   endpoint_index_ = unary_caller_.successor_of(endpoint_index_);
