@@ -80,10 +80,8 @@ Status BackupThread::work_in_directory(std::optional<BackupFile>& newest) {
   RETURN_IF_ERROR(check_backup_disk_is_mounted(work_.directory, work_.data_directory));
   // The directory is opened anew each time, because a disk may have been mounted there meanwhile.
   std::error_code error;
-  if (std::filesystem::create_directories(work_.directory, error)) {
+  if (std::filesystem::create_directories(work_.directory, error))
     std::filesystem::permissions(work_.directory, std::filesystem::perms::owner_all, error);
-    sync_parents(work_.directory);
-  }
   if (error) return fail(ErrorCode::kIo, "cannot make the directory {}: {}", work_.directory, error.message());
   ASSIGN_OR_RETURN(const auto disk, env::PosixDisk::open_directory(work_.directory));
   RETURN_IF_ERROR(proceed());
@@ -93,6 +91,7 @@ Status BackupThread::work_in_directory(std::optional<BackupFile>& newest) {
     ASSIGN_OR_RETURN(newest, directory.find_newest());
     return {};
   }
+  sync_parents(work_.directory);
   // If this fails, the backup may still fit, and the pruning after it reports the error.
   [[maybe_unused]] const Status made_room = directory.make_room(work_.keep);
   Result<BackupFile> written = write_backup(*disk, directory);

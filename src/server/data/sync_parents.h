@@ -2,7 +2,6 @@
 #pragma once
 
 #include <filesystem>
-#include <string>
 #include <system_error>
 #include <tuple>
 
@@ -10,13 +9,13 @@
 
 namespace conclave::server {
 
-// Syncs every directory above `path`, because several levels may be new. Errors are ignored: a parent may be read-only,
-// or closed to this user, and then nothing was created in it.
-inline void sync_parents(const std::string& path) {
+// Syncs every directory above `path`, because several levels may be new. Errors are ignored, because a parent that is
+// read-only or closed to this user must not stop the server. It goes up by "..", which needs no access to those above.
+inline void sync_parents(std::filesystem::path path) {
   std::error_code error;
-  for (auto level = std::filesystem::canonical(path, error); level.has_relative_path(); level = level.parent_path()) {
-    if (const auto parent = env::PosixDisk::open_directory(level.parent_path()))
-      std::ignore = (*parent)->sync_directory("");
+  while (!std::filesystem::equivalent(path, path / "..", error) && !error) {
+    path /= "..";
+    if (const auto parent = env::PosixDisk::open_directory(path)) std::ignore = (*parent)->sync_directory("");
   }
 }
 

@@ -33,6 +33,8 @@ class NewDirectories(unittest.TestCase):
 
     def test_the_parents_of_data_backups_and_restored_data_are_synced(self):
         (self.root / "home").mkdir()
+        # An earlier process may have created it and died.
+        (self.root / "backups/of/n1").mkdir(parents=True)
         start = self.traced("start", f"--client-listen={HOST}:0", f"--peer-listen={HOST}:0", f"--data={self.root}/home/data",
                             f"--backup-dir={self.root}/backups/of/n1")
         with Child(start, LIMIT) as server:
