@@ -12,6 +12,7 @@ for driver in build/release/driver-go "clients/java/tests/run.sh Driver"; do
   clients/conformance/runner.py --only-http1 --driver "$driver"
 done
 
+tests/libraries/under_faults/balancers_test.py
 for balancer in haproxy nginx; do
   tests/libraries/under_faults/languages_test.py --without c++ --build build/release --through $balancer
 done
