@@ -3,11 +3,15 @@
 
 balancers_test.py [--conclave BINARY] [unittest's arguments]
 """
+import concurrent.futures
 import contextlib
 import os
 import signal
+import ssl
 import subprocess
+import time
 import unittest
+import urllib.request
 
 import balancers
 
@@ -17,6 +21,29 @@ from harness.suite import OPTIONS
 from harness.wait import wait_until
 
 os.environ.update(GIVEN_ADDRESSES_ONLY)
+
+
+@contextlib.contextmanager
+def frozen(server):
+    server.process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        server.process.send_signal(signal.SIGCONT)
+
+
+def leave_idle_connections(server, endpoint, cacert):
+    """Requests pile up during a short freeze, and nginx keeps a connection for each."""
+    def ask():
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
+        opener.open(f"https://{endpoint}/version", timeout=60).close()
+
+    context = ssl.create_default_context(cafile=cacert)
+    with concurrent.futures.ThreadPoolExecutor(40) as pool, frozen(server):
+        answers = [pool.submit(ask) for _ in range(40)]
+        time.sleep(1)
+    for answer in answers:
+        answer.result()
 
 
 class Balancers(unittest.TestCase):
@@ -39,12 +66,13 @@ class Balancers(unittest.TestCase):
         for server in servers.servers:
             for works in locks_with_grpc, locks_with_json:
                 wait_until(f"{works.__name__} succeeds before the freeze", works, limit=60)
-            server.process.send_signal(signal.SIGSTOP)
-            try:
-                for works in locks_with_grpc, locks_with_json:
+            if name == "nginx":
+                leave_idle_connections(server, endpoint, cacert)
+            with frozen(server):
+                began = time.monotonic()
+                for works in locks_with_json, locks_with_grpc:
                     wait_until(f"{works.__name__} succeeds while {server.name} is frozen", works, limit=60)
-            finally:
-                server.process.send_signal(signal.SIGCONT)
+                self.assertLess(time.monotonic() - began, 25, server.name)
             servers.wait_healthy()
 
     def test_haproxy(self):
