@@ -18,6 +18,7 @@ constexpr Duration kQuickLossWindow = seconds(62);
 constexpr uint32_t kHeldBackLosses = 3;
 constexpr uint32_t kOwnerLossesMax = 5;
 constexpr size_t kSetAsideFailures = 3;
+constexpr Duration kFirstRest = seconds(1);
 
 }  // namespace
 
@@ -200,8 +201,10 @@ bool PoolCheck::can_be_granted(const Name& item) const {
   if (losses != quick_loss_counts_.end() && losses->second >= kHeldBackLosses) return false;
   return std::ranges::any_of(worker_leases_, [&](const auto& worker) {
     if (worker.first.first != item.first || !worker.second.is_set() || away_.contains(worker.second)) return false;
-    if (may_be_set_aside(worker.first) && current_command_.now < last_failure_at_.at(worker.first) + kQuickLossWindow)
-      return false;
+    // A worker on probation rests after its first failure already, and gets no failed items meanwhile.
+    const Duration rest = may_be_set_aside(worker.first) ? kQuickLossWindow : kFirstRest;
+    const auto failed = last_failure_at_.find(worker.first);
+    if (failed != last_failure_at_.end() && current_command_.now < failed->second + rest) return false;
     const auto load = std::ranges::count_if(owners_, [&](const auto& owned) {
       return owned.first.first == item.first &&
              (owned.second.lease == worker.second ||
