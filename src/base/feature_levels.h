@@ -21,9 +21,11 @@ inline constexpr uint64_t kMergedEntriesFeatureLevel = 13;
 inline constexpr uint64_t kAwaitingTasksFeatureLevel = 13;
 // From this level on, a worker's record can say that it prepares items, and it gets offers.
 inline constexpr uint64_t kOffersFeatureLevel = 13;
+// From this level on, the cluster stores who has set a queue's `on_dead`, and a schedule's queue and value.
+inline constexpr uint64_t kSettersFeatureLevel = 14;
 
 // The floor, which is the highest level of the previous release. Only replay and the decoders deal with lower levels.
-inline constexpr uint64_t kFeatureLevelMin = 12;
-inline constexpr uint64_t kFeatureLevelMax = 13;
+inline constexpr uint64_t kFeatureLevelMin = 13;
+inline constexpr uint64_t kFeatureLevelMax = 14;
 
 }  // namespace conclave

@@ -12,8 +12,8 @@ namespace conclave::api {
 
 inline constexpr std::string_view kFilesLostReason = "files of the data directory are lost";
 inline constexpr std::string_view kBelowFloorReason =
-    "the cluster has not reached the feature level of 0.7. If this lasts, run `conclave setting feature-level raise` "
-    "on a server of 0.7, and upgrade or remove the members that are down or older";
+    "the cluster has not reached the feature level of 0.8. If this lasts, run `conclave setting feature-level raise` "
+    "on a server of 0.8, and upgrade or remove the members that are down or older";
 inline constexpr std::string_view kClientsShutOutReason =
     "this server has just joined, or its cluster is in use without access control. Beyond loopback, a caller needs a "
     "login or a certificate. If this lasts, set CONCLAVE_ALLOW_ANONYMOUS=true in the environment of every server, or "

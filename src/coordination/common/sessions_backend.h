@@ -96,6 +96,9 @@ class SessionsBackend {
   [[nodiscard]] virtual bool may_work(SessionId, ByteView /*name*/) { return true; }
   // Returns whether the user of that name may put tasks into the queue.
   [[nodiscard]] virtual bool may_put_tasks(std::string_view /*user*/, ByteView /*queue*/) const { return true; }
+  [[nodiscard]] virtual bool has_access_control() const { return false; }
+  // Begins a check of the user of that name, who fails it if there is none. A closed namespace makes no difference.
+  [[nodiscard]] virtual access::Check check_user(std::string_view /*user*/) const { return {}; }
 };
 
 }  // namespace conclave::coordination

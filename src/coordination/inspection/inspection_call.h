@@ -85,6 +85,11 @@ class InspectionCall {
  protected:
   [[nodiscard]] InspectionHost& host() const { return host_; }
   [[nodiscard]] keyspace::KeyspaceView view() { return keyspace::KeyspaceView(host_.keyspace()); }
+  // It is empty while access control is disabled.
+  [[nodiscard]] std::string caller_name() const {
+    const access::Rights* const rights = host_.check_caller().rights();
+    return rights == nullptr ? "" : rights->name;
+  }
   static void spend_budget(uint32_t& units, uint32_t used) { units -= std::min(units, used); }
 
   void read() { host_.read(); }

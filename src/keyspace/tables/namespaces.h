@@ -65,6 +65,7 @@ inline constexpr auto kOwnedRecordKinds =
                               {.start = "later/"},
                               {.start = "moved-claim/", .is_followed_by_key = true},
                               {.start = "offer/"},
+                              {.start = "on-dead/"},
                               {.start = "request/", .is_followed_by_key = true},
                               {.start = kScheduleProgressKind},
                               {.start = "task/"},

@@ -13,7 +13,7 @@
 namespace conclave::server {
 
 inline constexpr std::string_view kBuildsApart =
-    "the peer is more than one release away from this server. From 0.6 or earlier, upgrade all servers to 0.7 first, "
+    "the peer is more than one release away from this server. From 0.7 or earlier, upgrade all servers to 0.8 first, "
     "or stop them all and upgrade them together";
 
 // Returns an empty string if the link is up or no attempt has finished yet. `peer` is the address being dialled.
