@@ -9,7 +9,19 @@ import subprocess
 import sys
 import time
 
-from saved_data import PARTS, PASSWORD, SOON, SOON_SECONDS, Caller, SavedCluster, Session, archive_of
+from saved_data import (
+    PARTS,
+    PASSWORD,
+    SOON,
+    SOON_SECONDS,
+    Caller,
+    SavedCluster,
+    Session,
+    archive_of,
+    name_of_setter,
+    permission_below,
+    prefix_of_level_13,
+)
 from upgrade import build_of
 
 from harness.calls import encoded
@@ -19,6 +31,7 @@ from harness.wait import wait_until
 
 DAY_MS = 86_400_000
 COMPACTED = 3  # the history begins at this revision
+SNAPSHOT_LOG_MIB = 8  # the second part must fit into this much log
 
 
 class Writer:
@@ -29,6 +42,7 @@ class Writer:
         self.root = Caller(server)
         self.questions = []
         self.sequences = {}
+        self.offers = {}
 
     def note(self, path, user="root", /, **fields):
         self.questions.append({"user": user, "path": path, "fields": fields})
@@ -63,6 +77,10 @@ class Writer:
             self.root.call("/v1/schedule/create", name=f"{part}report", settings=settings)
             self.root.call("/v1/schedule/run", name=f"{part}report")
             self.note("/v1/schedule/describe", name=f"{part}report")
+        if self.level >= 13:
+            self.store_redirects(prefix_of_level_13(part), name_of_setter(part))
+            self.store_family(prefix_of_level_13(part), Session(self.root, number + 6).open())
+            self.store_offer(f"{prefix_of_level_13(part)}pool", number + 4)
         self.sequences[part] = {"number": number, "sequence": session.sequence}
 
     def store_keys(self, part, lease):
@@ -139,13 +157,59 @@ class Writer:
         self.note("/v1/queue/describe", name=queue)
         self.note("/v1/queue/tasks", queue=queue)
 
-    def store_user(self, part):
-        name = f"reader-{part[:-1]}"
+    def store_redirects(self, prefix, name):
+        """A user who is not root sets an `on_dead`, and chooses the queue for root's value of a schedule."""
+        self.add_user(name, permission_below(prefix, "READWRITE"))
+        setter = Caller(self.root.server, name)
+        setter.call("/v1/queue/create", name=f"{prefix}wholes", settings={"keep_result_ms": DAY_MS, "on_dead": f"{prefix}failures"})
+        setter.call("/v1/schedule/create", name=f"{prefix}report",
+                    settings={"expression": "@daily", "queue": f"{prefix}old", "paused": True})
+        self.root.call("/v1/schedule/update", name=f"{prefix}report", settings={"value": encoded("root's")})
+        setter.call("/v1/schedule/update", name=f"{prefix}report", settings={"queue": f"{prefix}reports"})
+        self.note("/v1/schedule/describe", name=f"{prefix}report")
+
+    def store_family(self, prefix, session):
+        """One child is done and one waits. Another parent has died of its child, and was copied."""
+        parts, wholes = f"{prefix}parts", f"{prefix}wholes"
+        self.root.call("/v1/queue/create", name=parts, settings={"keep_result_ms": DAY_MS})
+        session.operate("queue/enqueue", queue=parts, task="bad")
+        session.operate("queue/failed", **session.take(parts), error="hopeless", do_not_retry=True)
+        session.operate("queue/enqueue_after", queue=parts, tasks=[{"task": "f:0"}, {"task": "f:1"}])
+        session.operate("queue/enqueue_after", queue=wholes, tasks=[
+            {"task": "pending", "payload": encoded("of the parent"), "after": {"awaited": [{"name": f"{parts}/f:", "count": 2}]}},
+            {"task": "dead", "after": {"awaited": [{"name": f"{parts}/bad"}]}}])
+        session.operate("queue/done", **session.take(parts), result=encoded("first"))
+        wait_until("the dead parent is copied", lambda: self.root.call("/v1/queue/tasks", queue=f"{prefix}failures").get("tasks"))
+        for queue, task in (parts, "f:0"), (parts, "f:1"), (parts, "bad"), (wholes, "pending"), (wholes, "dead"):
+            self.note("/v1/queue/task", queue=queue, task=task)
+        self.note("/v1/queue/outcomes", queue=wholes, task="dead")
+        self.note("/v1/queue/describe", name=wholes)
+        self.note("/v1/queue/tasks", queue=f"{prefix}failures")
+
+    def store_offer(self, pool, number):
+        def items():
+            return self.root.call("/v1/pool/items", pool=pool)["items"]
+
+        self.root.call("/v1/pool/create", name=pool, settings={"prepare_ms": 600_000})
+        for item in "a", "b":
+            self.root.put(f"{pool}/{item}", item)
+        Session(self.root, number).open().operate("pool/serve", pool=pool, worker="old")
+        wait_until("the worker has its items", lambda: all(item.get("worker") for item in items()))
+        taker = Session(self.root, number + 1).open()
+        taker.operate("pool/serve", pool=pool, worker="next", prepares=True)
+        wait_until("an item is offered", lambda: any(item.get("offered_to") for item in items()))
+        offered = next(item["item"] for item in items() if item.get("offered_to"))
+        self.offers[pool] = {"item": offered, "owner": number, "taker": taker.number}
+
+    def add_user(self, name, permission):
         self.root.call("/v3/auth/role/add", name=name)
-        self.root.call("/v3/auth/role/grant", name=name,
-                       perm={"permType": "READ", "key": encoded(f"{part}keys/"), "range_end": encoded(f"{part}keys0")})
+        self.root.call("/v3/auth/role/grant", name=name, perm=permission)
         self.root.call("/v3/auth/user/add", name=name, password=PASSWORD)
         self.root.call("/v3/auth/user/grant", user=name, role=name)
+
+    def store_user(self, part):
+        name = f"reader-{part[:-1]}"
+        self.add_user(name, permission_below(f"{part}keys/", "READ"))
         self.note("/v3/auth/user/get", name=name)
         self.note("/v3/auth/role/get", role=name)
         self.note("/v3/kv/range", name, key=encoded(f"{part}keys/changed"))
@@ -184,6 +248,7 @@ class Writer:
         revision = int(root.call("/v3/kv/range", key=encoded("any"))["header"]["revision"])
         return {"has_users": bool(root.user),
                 "sessions": self.sequences,
+                "offers": self.offers,
                 "revision": revision,
                 "history": {at: root.all_keys(revision=at) for at in range(COMPACTED, revision + 1)},
                 "hash": root.call("/v3/maintenance/hashkv", revision=revision)["hash"],
@@ -206,7 +271,7 @@ def store(cluster, level):
     writer.store_part(PARTS[0])
     writer.root.call("/v3/kv/compaction", revision=COMPACTED)
     first = snapshots()
-    for _ in range(2):
+    for _ in range(2 * SNAPSHOT_LOG_MIB):
         writer.fill_log()
     wait_until("each server has a new snapshot", lambda: all(set(new) - set(old) for old, new in zip(first, snapshots(), strict=True)))
     newest = [files[-1] for files in snapshots()]
@@ -251,7 +316,7 @@ def main():
         sys.exit(f"{archive_of(release)} exists, and saved data is never rewritten")
     binary = options.binary or build_of(release.commit)
     enter_own_network()
-    with SavedCluster(release, binary, "--snapshot-log-mib", "1") as cluster:
+    with SavedCluster(release, binary, "--snapshot-log-mib", str(SNAPSHOT_LOG_MIB)) as cluster:
         answers = store(cluster, release.feature_level)
         (cluster.directory / "answers.json").write_text(json.dumps(answers, indent=1))
         pack(cluster.directory, archive_of(release))

@@ -17,6 +17,19 @@ SOON_SECONDS = 12
 PARTS = "snapshot/", "log/"
 
 
+def prefix_of_level_13(part):
+    """Families and offers lie beside their part, whose keys are deleted one by one for `kv restore`."""
+    return f"beside-{part}"
+
+
+def name_of_setter(part):
+    return f"setter-{part[:-1]}"
+
+
+def permission_below(prefix, kind):
+    return {"permType": kind, "key": encoded(prefix), "range_end": encoded(prefix[:-1] + "0")}
+
+
 def archive_of(release):
     return pathlib.Path(__file__).resolve().parent / "archives" / f"{release.version}.tar.xz"
 

@@ -11,10 +11,10 @@ import tarfile
 import time
 import traceback
 
-from saved_data import PARTS, SOON, Caller, SavedCluster, Session, archive_of, run
+from saved_data import PARTS, SOON, Caller, SavedCluster, Session, archive_of, name_of_setter, permission_below, prefix_of_level_13, run
 
 from harness import cluster, suite
-from harness.calls import decoded, encoded, metrics
+from harness.calls import decoded, encoded, metrics, stream
 from harness.codes import STALE
 from harness.exposed import enter_own_network
 from harness.releases import LAST_RELEASE, RELEASES
@@ -93,12 +93,15 @@ class Check:
         self.finish_work_due_soon(root)
         for part in PARTS:
             self.finish_part(root, part)
+            if self.level >= 13:
+                self.finish_family(root, part)
+                self.finish_offer(root, f"{prefix_of_level_13(part)}pool")
         for server in self.cluster.servers:
             assert server.stop() == 0 and b"Z error " not in server.log.read_bytes(), server.log_tail()
 
     def compare_state(self, root, when, is_new_cluster=False):
         # No session survives a restore or a recovery. So a worker has no capacity, and the leader asks for its items.
-        changing = [f"/.conclave/owned/{part}pool/" for part in PARTS if is_new_cluster]
+        changing = [f"/.conclave/owned/{prefix}pool/" for part in PARTS for prefix in (part, prefix_of_level_13(part)) if is_new_cluster]
         old, new = (keys_without([SOON, *changing], keys) for keys in (self.keys, root.all_keys()))
         expect_same(list(old), list(new), f"{when}, the keys")
         expect_same(old, new, f"{when},")
@@ -166,7 +169,10 @@ class Check:
         raise_level(root)
         before = contents()
         for key in before[0]:
-            root.call("/v3/kv/deleterange", key=encoded(key))
+            # A closed queue refuses the deletion of its tasks.
+            if "refused" in root.ask("/v3/kv/deleterange", {"key": encoded(key)}):
+                queue, _, task = key.rpartition("/")
+                root.call("/v1/queue/cancel", queue=queue, task=task)
         for part in PARTS:
             root.run("kv", "restore", self.backup, part, "--tasks", "--yes")
         assert contents() == before, f"`kv restore` has made {contents()} of {before}"
@@ -246,6 +252,36 @@ class Check:
             new.operate("pool/serve", pool=f"{part}pool", worker="new")
             wait_until("the new worker has all items",
                        lambda: {item.get("worker") for item in root.call("/v1/pool/items", pool=f"{part}pool")["items"]} == {"new"}, LIMIT)
+
+    def finish_family(self, root, part):
+        """The release has stored no setters, so the settings go on although their user may no longer read."""
+        prefix, setter = prefix_of_level_13(part), name_of_setter(part)
+        root.call("/v3/auth/role/grant", name=setter, perm=permission_below(prefix, "WRITE"))
+        worker = Session(root, 400 + PARTS.index(part)).open()
+        worker.operate("queue/done", **worker.take(f"{prefix}parts"), result=encoded("second"))
+        parent = worker.take(f"{prefix}wholes")
+        outcomes = root.call("/v1/queue/outcomes", queue=parent["queue"], task=parent["task"])["outcomes"]
+        assert [decoded(outcome["result"]) for outcome in outcomes] == ["first", "second"], outcomes
+        worker.operate("queue/failed", **parent, error="broken", do_not_retry=True)
+        copies = [key.get("value") for key in root.all_keys() if decoded(key["key"]).startswith(f"{prefix}failures/")]
+        assert len(copies) == 2 and encoded("of the parent") in copies, copies
+        ran = root.call("/v1/schedule/run", name=f"{prefix}report")
+        assert root.get(f"{prefix}reports/{ran['task']}")["value"] == encoded("root's")
+
+    def finish_offer(self, root, pool):
+        offer = self.saved["offers"][pool]
+
+        def item():
+            return next(each for each in root.call("/v1/pool/items", pool=pool)["items"] if each["item"] == offer["item"])
+
+        assert (item()["worker"], item().get("offered_to")) == ("old", "next"), item()
+        with stream(root.server, "/v1/session/events", Session(root, offer["taker"]).identity, root.headers) as events:
+            lists = (json.loads(line)["result"].get("items", {}) for line in events)
+            (offered,) = next(items["offered"] for items in lists if "offered" in items)
+        root.call("/v1/pool/prepared", pool=pool, item=offer["item"], offer=offered["token"])
+        wait_until("the owner is asked for the item", lambda: "offered_to" not in item(), LIMIT)
+        Session(root, offer["owner"], sequence=1).operate("pool/give_back", pool=pool, item=offer["item"], token=item()["token"])
+        wait_until("the item has moved", lambda: item().get("worker") == "next", LIMIT)
 
 
 def problem_of(release):
