@@ -190,10 +190,10 @@ expect 0 setting clock-lease-reads on --endpoints "$endpoint"
 "$conclave" settings -o json --endpoints "$endpoint" | grep -q '"clock_lease_reads":true'
 expect 0 setting clock-lease-reads off --endpoints "$endpoint"
 expect 0 setting feature-level hold --endpoints "$endpoint"
-"$conclave" settings --endpoints "$endpoint" | grep -q '^feature-level *13, held '
-"$conclave" status --endpoints "$endpoint" | grep -q '^note: the feature level is held at 13'
+"$conclave" settings --endpoints "$endpoint" | grep -q '^feature-level *14, held '
+"$conclave" status --endpoints "$endpoint" | grep -q '^note: the feature level is held at 14'
 expect 0 setting feature-level raise --endpoints "$endpoint"
-"$conclave" settings -o json --endpoints "$endpoint" | grep -q '"feature_level":"13","hold_feature_level":false'
+"$conclave" settings -o json --endpoints "$endpoint" | grep -q '"feature_level":"14","hold_feature_level":false'
 expect 0 setting quota 3GiB --endpoints "$endpoint"
 "$conclave" settings --endpoints "$endpoint" | grep -q '^quota *3GiB '
 "$conclave" settings -o json --endpoints "$endpoint" | grep -q '"quota_bytes":"3221225472"'

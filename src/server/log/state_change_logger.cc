@@ -76,7 +76,7 @@ void StateChangeLogger::log_upkeep(const node::Replica& replica) {
 void StateChangeLogger::log_floor(Instant now, const node::Replica& replica) {
   if (const auto from = replica.feature_level_raised_from(); from && !std::exchange(has_logged_rise_, true)) {
     log_warning("feature_level_raised",
-                "raising the feature level, also if it is held: releases before 0.7 can no longer open this data",
+                "raising the feature level, also if it is held: releases before 0.8 can no longer open this data",
                 {{"from", fmt::format("{}", *from)}, {"to", fmt::format("{}", kFeatureLevelMin)}});
   }
   if (replica.is_stuck_below_floor(now) && !std::exchange(has_logged_low_level_, true)) {

@@ -13,7 +13,7 @@ TEST(Membership, AServerThatWasRemovedAndIsAddedAgainServes) {
   constexpr NodeId kFirst{1};
   constexpr NodeId kThird{3};
   ClusterOptions options;
-  options.replica.feature_level_max = kFeatureLevelMin;  // A higher level never uses an id again.
+  options.replica.feature_level_max = 12;  // A higher level never uses an id again.
   options.replica.snapshot_threshold_bytes = 1200;
   options.storage.segment_bytes = wal::kSegmentBytesMin;
   Cluster cluster(options);

@@ -57,8 +57,8 @@ def without_access_control(old, new):
 
         cluster.environment |= CURE
         for binary in old, new:
+            cluster.replace_together(binary)
             for server in cluster.servers:
-                cluster.replace([server], binary)
                 expect(old, server, "kv", "get", "key", *cluster.anonymous, says="value")
         print("both releases start with the cure, and serve anonymous clients", flush=True)
 
@@ -78,8 +78,8 @@ def with_access_control(old, new):
         expect(old, cluster.servers[0], *cluster.auth_init)
         for server in cluster.servers:
             expect(old, server, "kv", "put", "key", "value", *cluster.as_root)
+        cluster.replace_together(new)
         for server in cluster.servers:
-            cluster.replace([server], new)
             expect(old, server, "kv", "get", "key", *cluster.as_root, says="value")
             expect(old, server, "kv", "get", "key", *cluster.anonymous, code=PERMISSION)
         print("a cluster with access control needs no cure", flush=True)

@@ -42,19 +42,7 @@ def run(options: argparse.Namespace) -> None:
         expect(old, first, "queue", "create", "mails")
         expect(old, first, "pool", "create", "mails.dead")
         run_old_programs(old, first, "before")
-        expect(old, first, "setting", "feature-level", "hold")
-        cluster.replace([first], new)
-        run_old_programs(old, first, "mixed")
-        cluster.replace(cluster.servers[1:], new)
-        expect(new, first, "queue", "put", "held", "task")
-        expect(new, first, "queue", "put", "mails.dead", "task", code=FALSE, says="items of the pool")
-        expect(new, first, "pool", "create", "mails", code=FALSE, says="tasks of the queue")
-        cluster.replace(cluster.servers, old)
-        run_old_programs(old, first, "back")
-        print("the programs go on in a mixed cluster, and the way back stays open while the level is held", flush=True)
-
-        cluster.replace(cluster.servers, new)
-        expect(new, first, "setting", "feature-level", "raise")
+        cluster.replace_together(new)
         wait_until("the level has risen", lambda: metrics(first)["conclave_feature_level"] > BEFORE_OWNERS.feature_level)
         run_old_programs(old, first, "after")
         expect(new, first, "doctor", code=FALSE, says="conclave queue set --closed mails")
@@ -63,7 +51,7 @@ def run(options: argparse.Namespace) -> None:
         expect(new, first, "queue", "set", "mails", "--closed")
         expect(old, first, "kv", "put", "mails/stray", "data", code=FALSE, says="--open")
         expect(old, first, "kv", "put", "mails.dead/later", "an item")
-        print("they go on at the new level too, and a new queue takes no records", flush=True)
+        print("the programs go on at the new level, and a new queue takes no records", flush=True)
 
         library = built.parent.parent / "source/clients/python/src"
         environment = {**os.environ, "PYTHONPATH": str(library), "CONCLAVE_ENDPOINTS": first.endpoint}

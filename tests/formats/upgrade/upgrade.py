@@ -243,6 +243,15 @@ class MixedCluster(clusters.Cluster):
             server.start()
             self.wait_healthy()
 
+    def replace_together(self, binary):
+        """For a release whose servers get no link to those of this build."""
+        for server in self.servers:
+            server.stop()
+        for server in self.servers:
+            server.binary = str(binary)
+            server.start()
+        self.wait_healthy()
+
 
 def conclave(options, endpoints, *arguments):
     done = subprocess.run([options.conclave, *arguments, "--endpoints", endpoints], check=True, capture_output=True,

@@ -36,7 +36,7 @@ class HangingDisk(BesideASickVoter):
     def check_steps(self):
         leader = self.cluster.leader()
         sick = next(server for server in self.servers if server is not leader)
-        wait_until("feature level 13", lambda: '"13"' in self.conclave("settings", "-o", "json"))
+        wait_until("feature level 14", lambda: '"14"' in self.conclave("settings", "-o", "json"))
         self.flag(sick).touch()
         # After an election, it could not store the new term and so would not answer at all.
         self.expect_the_others_to_be_needed(sick, f"{sick.name} does not ")

@@ -98,7 +98,7 @@ class Renewal(unittest.TestCase):
     def test_a_server_that_could_not_come_back_gets_no_permit_to_stop(self):
         last = self.start(3)
         flags = self.servers.client_arguments()
-        wait_until("feature level 13", lambda: '"13"' in conclave(self.servers, "settings", "-o", "json", *flags).stdout, LIMIT)
+        wait_until("feature level 14", lambda: '"14"' in conclave(self.servers, "settings", "-o", "json", *flags).stdout, LIMIT)
         certificate = pathlib.Path(self.tls.files(last.name)[0])
         certificate.write_text(self.issue(last.name)["tls.crt"])
         refused = conclave(self.servers, "member", "may-stop", last.name, "--wait", "2s", *flags)
