@@ -10,6 +10,7 @@
 #include "coordination/common/claim_record.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/pool/pool_commands.h"
+#include "coordination/queue/on_dead.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/testing/etcd_writes.h"
 #include "coordination/testing/fake_backend.h"
@@ -55,6 +56,7 @@ void check_records(ByteView bytes) {
   check_record<WeightRecord>(bytes);
   check_record<BalanceRecord>(bytes);
   check_record<Declaration>(bytes);
+  check_record<OnDeadRecord>(bytes);
   check_record<FailureStreak>(bytes);
   if (const auto timer = decode_timer(bytes)) require(decode_timer(encode(*timer)) == timer);
   if (const auto reading = decode_clock(bytes)) require(decode_clock(encode_clock(*reading)) == reading);

@@ -38,7 +38,7 @@ conclave_test(teams_test
   SOURCES admission/admission_test.cc admission/turns_test.cc namespaces/greedy_test.cc namespaces/intruder_test.cc
     namespaces/limits_test.cc namespaces/move_calls_test.cc namespaces/move_steps_test.cc namespaces/namespace_calls_test.cc
     namespaces/neighbours_test.cc namespaces/ownership_test.cc namespaces/task_outputs_test.cc
-    namespaces/families_test.cc
+    namespaces/families_test.cc namespaces/redirects_test.cc
   DEPENDS conclave_api
   # Greedy runs over gRPC, JSON and batches, in this order.
   LONG "Greedy.*/0:OneTeam.*" NIGHTLY "Greedy.*/1:Greedy.*/2")

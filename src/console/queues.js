@@ -87,6 +87,13 @@ async function queueDetail(name, query, isNew) {
 }
 
 /** @param {Queue} queue */
+function whySuspended({ on_dead_suspension: cause, on_dead_setter: setter }) {
+	if (cause === 'OTHER_NAMESPACE') return 'The two queues are now in different namespaces. Set on_dead to one in the same namespace.';
+	if (cause !== 'NO_PERMISSION') return 'That queue is gone. Set on_dead again.';
+	return `${setter}, who set that, may no longer read this queue or write that one. A user who may do both can set on_dead again.`;
+}
+
+/** @param {Queue} queue */
 function summary(queue) {
 	const { name, failing_for_ms: failingMs } = queue;
 	const isPaused = Boolean(queue.settings?.paused);
@@ -99,6 +106,8 @@ function summary(queue) {
 		isPaused ? h('p.notice.warning', mark('warning', h('strong', 'The queue is paused.')), ' No task starts until it is resumed.')
 			: failingMs && h('p.notice.warning', mark('warning', h('strong', `Nearly all attempts have failed for ${duration(failingMs)}.`)),
 				' Pausing the queue saves the tasks’ attempts while the cause is fixed.'),
+		queue.on_dead_suspension && h('p.notice.warning',
+			mark('warning', h('strong', `Dead tasks are not copied into ${queue.settings?.on_dead}.`)), ` ${whySuspended(queue)}`),
 		figures({
 			Waiting: quietZero(queue.waiting),
 			Oldest: oldest(queue),

@@ -19,7 +19,7 @@ const CAUSES = {
 	TOO_LATE: 'too late',
 	OVERLAP: 'the run before was not finished',
 	RESTORE: 'due before a restore',
-	NO_PERMISSION: 'the creator lacks permission',
+	NO_PERMISSION: 'a permission is missing',
 	NO_SPACE: 'the quota is used up',
 	QUEUE_FULL: 'the queue is full',
 	NO_QUEUE: 'the queue cannot be declared',
@@ -84,7 +84,9 @@ async function scheduleDetail(name) {
 		]),
 		facts({
 			State: stateOf(schedule),
-			Problem: schedule.fault ?? (obstacle && (CAUSES[obstacle] ?? obstacle)),
+			Problem: schedule.is_suspended
+				? `${schedule.queue_setter}, who chose the queue, may not read the value. A user who may read it can take the schedule over.`
+				: schedule.fault ?? (obstacle && (CAUSES[obstacle] ?? obstacle)),
 			'Waits for': schedule.blocking_task && taskLink(schedule.blocking_task),
 			Expression: [h('code', settings.expression), ` in ${settings.time_zone}`],
 			Queue: link(addressOf('queues', { name: settings.queue }), settings.queue),

@@ -22,6 +22,7 @@ conclave_library(conclave_coordination
     work/part_results.cc queue/completions.cc queue/done_many_operation.cc queue/enqueues_in_flight.cc
     queue/assignment_with_enqueue.cc session/busy_sessions.cc
     work/after_record.cc queue/awaited_tasks.cc queue/parents.cc queue/on_dead.cc queue/outcomes_call.cc queue/error_tally.cc
+    queue/child_errors.cc
   DEPENDS conclave_access conclave_base conclave_calendar conclave_keyspace conclave_proto
   PRIVATE_NAMES kFormatVersion kRetryDelay)
 

@@ -16,6 +16,14 @@ Problem blocked_schedule_problem(const v1::ScheduleDescription& schedule) {
   std::string remedy;
   switch (schedule.obstacle()) {
     case v1::SkippedRuns::NO_PERMISSION:
+      if (schedule.is_suspended()) {
+        why = fmt::format("'{}', who chose that queue, may not read the schedule's value", schedule.queue_setter());
+        remedy = fmt::format(
+            "If the readers of that queue should get the value, run this as a user who may read below {} and write "
+            "below {}: `conclave schedule set --take-over {}`.",
+            shell_quote(schedule.name() + '/'), shell_quote(queue + '/'), name);
+        break;
+      }
       why = schedule.creator().empty() ? "it has no creator, and its queue is in another namespace"
                                        : fmt::format("its creator '{}' may not write there", schedule.creator());
       remedy = fmt::format("As a user who may write below {}: `conclave schedule set --take-over {}`.",
@@ -48,7 +56,7 @@ std::string_view describe_skip_cause(v1::SkippedRuns::Cause cause) {
     case v1::SkippedRuns::RESTORE:
       return "it may have run before the restore";
     case v1::SkippedRuns::NO_PERMISSION:
-      return "the creator lacked permission";
+      return "a permission was missing";
     case v1::SkippedRuns::NO_SPACE:
       return "the quota was used up";
     case v1::SkippedRuns::QUEUE_FULL:

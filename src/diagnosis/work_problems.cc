@@ -109,6 +109,37 @@ Problems pool_problems(const v1::PoolDescription& pool) {
   return problems;
 }
 
+std::optional<Problem> on_dead_problem(const v1::QueueDescription& queue) {
+  const std::string& target = queue.settings().on_dead();
+  const auto set_to = [&queue](std::string_view other) {
+    return fmt::format("`conclave queue set --on-dead={} {}`", other, quote_final_argument(queue.name()));
+  };
+  std::string why = "of a cause that only a newer version knows";
+  std::string remedy = fmt::format("Set it again: {}.", set_to(shell_quote(target)));
+  switch (queue.on_dead_suspension()) {
+    case v1::QueueDescription::NOT_SUSPENDED:
+      return std::nullopt;
+    case v1::QueueDescription::NO_PERMISSION:
+      why = fmt::format("'{}', who set that, may no longer read the one or write the other", queue.on_dead_setter());
+      remedy = fmt::format("If the readers of '{}' should get them, run this as a user who may do both: {}.", target,
+                           set_to(shell_quote(target)));
+      break;
+    case v1::QueueDescription::OTHER_NAMESPACE:
+      why = "the two are now in different namespaces";
+      remedy = fmt::format("Name a queue in the same namespace, or none: {}.", set_to("QUEUE"));
+      break;
+    case v1::QueueDescription::NO_QUEUE:
+      why = "that queue is gone";
+      break;
+    default:
+      break;
+  }
+  return make_problem(
+      {.kind = "queue", .name = queue.name()}, kWarning, "on_dead_suspended",
+      fmt::format("the queue '{}' does not copy its dead tasks into '{}', because {}", queue.name(), target, why),
+      remedy);
+}
+
 Problems queue_problems(const v1::QueueDescription& queue, int64_t long_wait_ms) {
   const Subject subject{.kind = "queue", .name = queue.name()};
   Problems problems;
@@ -148,6 +179,7 @@ Problems queue_problems(const v1::QueueDescription& queue, int64_t long_wait_ms)
         fmt::format("`conclave queue status {0}` shows why they failed. Then: `conclave queue retry --all {0}`.",
                     quote_final_argument(queue.name()))));
   }
+  if (std::optional<Problem> suspended = on_dead_problem(queue)) problems.push_back(std::move(*suspended));
   if (queue.lacks_dead_letters()) {
     problems.push_back(make_problem(
         subject, kWarning, "no_dead_letters",

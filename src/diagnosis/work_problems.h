@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 
 #include "conclave/v1/pool.pb.h"
 #include "conclave/v1/queue.pb.h"
@@ -13,5 +14,7 @@ namespace conclave::diagnosis {
 [[nodiscard]] bool needs_workers(const v1::PoolDescription& pool);
 [[nodiscard]] Problems pool_problems(const v1::PoolDescription& pool);
 [[nodiscard]] Problems queue_problems(const v1::QueueDescription& queue, int64_t long_wait_ms);
+// It is one of those, if the queue's `on_dead` is suspended.
+[[nodiscard]] std::optional<Problem> on_dead_problem(const v1::QueueDescription& queue);
 
 }  // namespace conclave::diagnosis

@@ -40,6 +40,8 @@ std::string describe_changes(const ScheduleDefinition& before, const ScheduleDef
   compare("overlap", before.allows_overlap ? "allow" : "skip", after.allows_overlap ? "allow" : "skip");
   if (!is_new) compare("creator", before.creator, after.creator);
   if (!is_new && before.value != after.value) changes.emplace_back("another value");
+  if (changes.empty() && before.setters != after.setters)
+    changes.push_back(fmt::format("queue confirmed by '{}'", after.setters.of_queue));
   if (!changes.empty() && before.is_paused != after.is_paused)
     changes.emplace_back(after.is_paused ? "paused" : "resumed");
   return fmt::format("{}", fmt::join(changes, ", "));

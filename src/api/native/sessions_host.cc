@@ -324,11 +324,18 @@ bool SessionsHost::may_work(SessionId session, ByteView name) {
 }
 
 bool SessionsHost::may_put_tasks(std::string_view user, ByteView queue) const {
-  const access::Rules& rules = context_.gate().rules();
-  if (!rules.enabled()) return true;
-  const access::Rights* const rights = rules.rights(user);
-  return access::Check(context_.keyspace().tables(), rights).require_write_below(queue).allows() &&
-         !rights->is_namespace_closed;
+  access::Check check = check_user(user);
+  return check.require_write_below(queue).allows() &&
+         (check.rights() == nullptr || !check.rights()->is_namespace_closed);
+}
+
+bool SessionsHost::has_access_control() const {
+  return context_.gate().rules().enabled();
+}
+
+access::Check SessionsHost::check_user(std::string_view user) const {
+  if (!has_access_control()) return {};
+  return {context_.keyspace().tables(), context_.gate().rules().rights(user)};
 }
 
 // ---- The remaining functions of SessionsBackend ----

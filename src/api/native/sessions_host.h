@@ -99,6 +99,8 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   [[nodiscard]] bool may_renew(StreamId stream, SessionId session) override;
   [[nodiscard]] bool may_work(SessionId session, ByteView name) override;
   [[nodiscard]] bool may_put_tasks(std::string_view user, ByteView queue) const override;
+  [[nodiscard]] bool has_access_control() const override;
+  [[nodiscard]] access::Check check_user(std::string_view user) const override;
 
   // ---- For metrics ----
   [[nodiscard]] const coordination::Coordinator& coordinator() const { return coordinator_; }

@@ -12,8 +12,10 @@
 #include "cli/calls/with_client.h"
 #include "cli/output/json.h"
 #include "diagnosis/descriptions.h"
+#include "diagnosis/work_problems.h"
 #include "etcd/rpc.pb.h"
 #include "text/plural.h"
+#include "text/quoting.h"
 #include "text/short_duration.h"
 
 namespace conclave::cli {
@@ -297,7 +299,8 @@ Row queue_row(const v1::QueueDescription& queue) {
           number_field("retrying", queue.retrying()),
           number_field("blocked", queue.blocked()),
           only_in_json(number_field("failing_for_ms", queue.failing_for_ms())),
-          only_in_json(number_field("workers_without_permission", queue.workers_without_permission()))};
+          only_in_json(number_field("workers_without_permission", queue.workers_without_permission())),
+          only_in_json(text_field("on_dead_suspended", describe_suspended_on_dead(queue)))};
 }
 
 void remark_on_workers(const v1::QueueDescription& queue, Listing& listing) {
@@ -305,6 +308,8 @@ void remark_on_workers(const v1::QueueDescription& queue, Listing& listing) {
     listing.remarks.push_back(diagnosis::describe_failing_queue(queue.name(), queue.failing_for_ms()));
   for (const v1::WorkerTrouble& worker : queue.set_aside())
     listing.remarks.push_back(describe_trouble(diagnosis::Trouble::kFailsTasks, queue.name(), worker));
+  if (std::string suspended = describe_suspended_on_dead(queue); !suspended.empty())
+    listing.remarks.push_back(std::move(suspended));
   if (queue.workers_without_permission() == 0) return;
   listing.remarks.push_back(
       diagnosis::describe_workers_without_permission(queue.name(), queue.workers_without_permission()));
@@ -612,6 +617,22 @@ void tell_if_names_are_hidden(const ConnectionFlags& common) {
   request.set_count(1);
   const auto page = cluster->read(rpc::queues::kList, request);
   if (page && page->partial()) print_progress(kOnlyWhatUserMaySee);
+}
+
+std::string describe_suspended_on_dead(const v1::QueueDescription& queue) {
+  const std::optional<diagnosis::Problem> problem = diagnosis::on_dead_problem(queue);
+  return problem ? fmt::format("{}. {}", problem->finding().text(), problem->finding().what_to_do()) : "";
+}
+
+void warn_of_suspended_on_dead(Endpoints& cluster) {
+  auto queues = list_queues(cluster, {.limit = 0});
+  if (!queues) return;
+  std::erase_if(queues->entries, [](const v1::QueueDescription& queue) {
+    return queue.on_dead_suspension() == v1::QueueDescription::NOT_SUSPENDED;
+  });
+  if (queues->entries.empty()) return;
+  print_progress(fmt::format("warning: {}{}", escape_controls(describe_suspended_on_dead(queues->entries.front())),
+                             queues->entries.size() > 1 ? " `conclave doctor` names other such queues." : ""));
 }
 
 Outcome<int64_t> parse_session_id(const std::string& text) {

@@ -56,6 +56,10 @@ struct ListResult {
 
 // Says on standard error that a list of pools or queues is incomplete, if it is.
 void tell_if_names_are_hidden(const ConnectionFlags& common);
+// Returns the cause and the cure if the queue's `on_dead` is suspended, and otherwise an empty string.
+[[nodiscard]] std::string describe_suspended_on_dead(const v1::QueueDescription& queue);
+// Says that on standard error for the first such queue, after a change that may have caused it.
+void warn_of_suspended_on_dead(Endpoints& cluster);
 // Returns the listing of one section, with a notice if it is empty or partial.
 [[nodiscard]] Listing listing_of(Section section, const Query& query);
 

@@ -1,5 +1,7 @@
 // Implements `conclave queue status` and `show`.
+#include <map>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include <fmt/format.h>
@@ -68,7 +70,20 @@ bool is_paused(const client::QueueDescription& queue) {
   return queue.settings.paused.value_or(false);
 }
 
-Json queue_json(const client::QueueDescription& queue) {
+// The library's description says nothing about `on_dead` but its value, so the servers are asked again if it is set.
+Outcome<v1::QueueDescription> state_of_on_dead(const Arguments& arguments, const client::QueueDescription& queue,
+                                               std::optional<Endpoints>& cluster) {
+  if (!queue.settings.on_dead) return v1::QueueDescription();
+  if (!cluster) {
+    ASSIGN_OR_RETURN(Endpoints opened, open_endpoints(arguments.common));
+    cluster.emplace(std::move(opened));
+  }
+  v1::DescribeQueue request;
+  request.set_name(queue.name);
+  return cluster->read(rpc::queues::kDescribe, request);
+}
+
+Json queue_json(const client::QueueDescription& queue, const v1::QueueDescription& on_dead) {
   Json fields = Json::object({json_bytes("name", queue.name),
                               {"waiting", json_number(queue.waiting)},
                               {"running", json_number(queue.running)},
@@ -86,6 +101,10 @@ Json queue_json(const client::QueueDescription& queue) {
                               {"paused", is_paused(queue)},
                               {"open", queue.is_open},
                               {"settings", settings_json(queue.settings)}});
+  if (queue.settings.on_dead) {
+    fields.set({"on_dead_setter", on_dead.on_dead_setter()});
+    fields.set({"on_dead_suspended", describe_suspended_on_dead(on_dead)});
+  }
   if (queue.longest) fields.set({"longest", task_json(*queue.longest)});
   return fields;
 }
@@ -107,7 +126,12 @@ Outcome<> list(const Arguments& arguments, client::Client& client) {
   if (!arguments.json) return print_whole_list("queues", arguments.common);
   ASSIGN_OR_RETURN(const auto queues, outcome_of(client.list_queues()));
   tell_if_names_are_hidden(arguments.common);
-  print_json(json_array(queues, queue_json));
+  std::optional<Endpoints> cluster;
+  std::map<std::string, v1::QueueDescription> on_dead;
+  for (const client::QueueDescription& queue : queues) {
+    ASSIGN_OR_RETURN(on_dead[queue.name], state_of_on_dead(arguments, queue, cluster));
+  }
+  print_json(json_array(queues, [&](const auto& queue) { return queue_json(queue, on_dead.at(queue.name)); }));
   return {};
 }
 
@@ -115,6 +139,8 @@ Outcome<> list(const Arguments& arguments, client::Client& client) {
 Outcome<> run_status(const Arguments& arguments, client::Client& client) {
   if (arguments.queue.empty()) return list(arguments, client);
   ASSIGN_OR_RETURN(const auto queue, outcome_of(client.describe_queue(arguments.queue)));
+  std::optional<Endpoints> cluster;
+  ASSIGN_OR_RETURN(const auto on_dead, state_of_on_dead(arguments, queue, cluster));
   // If it has none, the keys there may be another namespace's.
   std::vector<client::TaskDescription> dead;
   if (queue.dead > 0) {
@@ -123,7 +149,7 @@ Outcome<> run_status(const Arguments& arguments, client::Client& client) {
   }
   const bool is_healthy = queue.dead == 0 && (queue.waiting == 0 || queue.workers > 0 || is_paused(queue));
   if (arguments.json) {
-    print_json(Json::object({{"queue", queue_json(queue)},
+    print_json(Json::object({{"queue", queue_json(queue, on_dead)},
                              {"dead", json_array(dead, task_json)},
                              {"errors", json_array(queue.errors, error_json)}}));
     return exit_with(is_healthy ? kOk : kNegativeResult);
@@ -144,6 +170,11 @@ Outcome<> run_status(const Arguments& arguments, client::Client& client) {
     fmt::print("tasks wait beside free places: {}\n", escape_controls(queue.wait_message));
   if (const std::string settings = describe_settings(queue.settings); !settings.empty())
     fmt::print("settings: {}\n", settings);
+  if (const std::string suspended = describe_suspended_on_dead(on_dead); !suspended.empty()) {
+    fmt::print("{}\n", escape_controls(suspended));
+  } else if (!on_dead.on_dead_setter().empty()) {
+    fmt::print("dead tasks are copied with the permissions of '{}'\n", escape_controls(on_dead.on_dead_setter()));
+  }
   if (queue.waiting > 0) fmt::print("the oldest task has been waiting for {}\n", describe(queue.oldest));
   if (queue.longest) {
     fmt::print("{} has been running '{}' for {}\n", escape_controls(queue.longest->worker),

@@ -71,6 +71,8 @@ Listing schedule_details(const v1::ScheduleDescription& schedule) {
                  time_limit_field("start_within_ms", settings.start_within_ms()),
                  bool_field("allow_overlap", settings.allow_overlap()),
                  text_field("creator", schedule.creator()),
+                 only_in_json(text_field("queue_setter", schedule.queue_setter())),
+                 only_in_json(bool_field("suspended", schedule.is_suspended())),
                  value_field("value", settings.value(), schedule.values_hidden()),
                  text_field("last_task", schedule.last_task()),
                  bool_field("unfinished", schedule.is_unfinished()),

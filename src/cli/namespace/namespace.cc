@@ -7,6 +7,7 @@
 #include <fmt/ranges.h>
 
 #include "base/bytes.h"
+#include "cli/calls/cluster_queries.h"
 #include "cli/framework/commands.h"
 #include "cli/framework/confirmation.h"
 #include "cli/namespace/move_checks.h"
@@ -58,6 +59,7 @@ Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
   // The namespace exists, so a failure here must not make the command fail.
   for (const std::string& warning : describe_other_access(cluster, space).value_or(std::vector<std::string>()))
     print_progress(escape_controls(warning));
+  warn_of_suspended_on_dead(cluster);
   return {};
 }
 

@@ -8,6 +8,7 @@
 
 #include "base/bytes.h"
 #include "base/reasons.h"
+#include "cli/calls/cluster_queries.h"
 #include "cli/calls/endpoints.h"
 #include "cli/calls/prefix.h"
 #include "cli/framework/commands.h"
@@ -286,12 +287,13 @@ class AccessCommands {
   }
 
  private:
-  // Like change(), and then warns of the schedules whose creators may no longer put their tasks.
+  // Like change(), and then warns of the schedules and the settings `on_dead` that have lost their permissions.
   template <class Request, class Response>
   Outcome<> take_away(rpc::Method<Request, Response> method, const Request& request, const std::string& done) {
     RETURN_IF_ERROR(change(method, request, done));
     (void)std::fflush(stdout);
     warn_of_stopped_schedules(endpoints_);
+    warn_of_suspended_on_dead(endpoints_);
     return {};
   }
 

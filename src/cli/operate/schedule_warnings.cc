@@ -59,7 +59,7 @@ void warn_of_stopped_schedules(Endpoints& cluster) {
   });
   if (stopped.empty()) return;
   print_progress(fmt::format(
-      "warning: {} cannot run without the creator's permission. Run `conclave schedule set --take-over {}`{}",
+      "warning: {} cannot run, because a permission is missing. Run `conclave schedule set --take-over {}`{}",
       format_count(stopped.size(), "schedule"), quote_final_argument(stopped.front()),
       stopped.size() > 1 ? "; `conclave doctor` names the others" : ""));
 }

@@ -10,7 +10,7 @@ namespace conclave::cli {
 
 // Returns lines about the schedules without a creator. Call it before enabling access control, while it needs no login.
 [[nodiscard]] std::vector<std::string> describe_schedules_without_creator(Endpoints& cluster);
-// Warns of the schedules whose creators may no longer put their tasks.
+// Warns of the schedules that have lost a permission, and so put no tasks.
 void warn_of_stopped_schedules(Endpoints& cluster);
 
 }  // namespace conclave::cli

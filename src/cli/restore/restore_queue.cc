@@ -86,6 +86,8 @@ Outcome<> QueueRestore::pause(const std::string& queue) {
   ASSIGN_OR_RETURN(const mvccpb::KeyValue live, calls_.get(declaration_key_of(queue)));
   const bool is_to_be_opened = live.mod_revision() == 0 && create.settings().open();
   create.mutable_settings()->clear_open();
+  // Naming the present target again would make this user its setter, and so end a suspension that nobody has looked at.
+  if (settings_in_declaration(live).has_on_dead()) create.mutable_settings()->clear_on_dead();
   ASSIGN_OR_RETURN(const Answer answer, calls_.try_call(rpc::queues::kCreate, create));
   if (!is_refused_with(answer, reason::kQueueDiffers)) RETURN_IF_ERROR(calls_.parse<v1::QueueCreated>(answer));
   v1::UpdateQueue update;

@@ -7,6 +7,7 @@
 #include "base/feature_levels.h"
 #include "base/key_layout.h"
 #include "coordination/names/name_owners.h"
+#include "coordination/queue/on_dead.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/queue/queues.h"
@@ -34,10 +35,15 @@ v1::Fact declaration_of(const keyspace::View& state, const OwnedScan::Entry& ent
   v1::Fact fact;
   if (entry.kind == kQueueKeyPrefix) {
     *fact.mutable_queue() = decode_queue_settings(entry.value);
+    fact.set_setter(setter_of_on_dead(state, entry.name()));
   } else if (entry.kind == kScheduleKeyPrefix) {
     const keyspace::Record* const progress = state.system_record(schedule_record_key(entry.name()));
     if (progress == nullptr) return fact;
-    fact.mutable_schedule()->set_definition(std::string(entry.value));
+    ScheduleDefinition definition;
+    const bool is_known = decode(entry.value, definition);
+    fact.set_setter(std::exchange(definition.setters.of_queue, {}));
+    fact.set_value_author(std::exchange(definition.setters.of_value, {}));
+    fact.mutable_schedule()->set_definition(is_known ? encode(definition) : std::string(entry.value));
     fact.mutable_schedule()->set_progress(progress->value);
   } else if (const auto settings = pool_settings(state, entry.name()); settings && !settings->ends()) {
     *fact.mutable_pool() = *settings;
@@ -135,6 +141,7 @@ std::string_view add_declaration(const keyspace::View& state, const v1::Fact& fa
     command.put(queue_key(fact.name()), encode(settings), {});
     if (settings.has_open() || (fact.queue_is_closed() && may_close_queues(state)))
       add_openness(state, fact.name(), settings.open(), command);
+    add_setter_of_on_dead(state, fact.name(), settings.on_dead().empty() ? "" : fact.setter(), command);
     add_queue_sequencer_write(command);
     return validate_settings(fact.queue());
   }
@@ -158,7 +165,9 @@ std::string_view add_moved_schedule(const keyspace::View& state, const v1::Fact&
   // The source may be of a release that does not check this, or own a side prefix that is somebody else's here.
   if (state.namespaces().of_name(schedule.definition.queue) != state.namespaces().of_name(fact.name()))
     return "a schedule's queue is outside the namespace: abort the move, and change or delete that schedule";
-  command.put(schedule_key(fact.name()), moved.definition(), {})
+  schedule.definition.setters = {.of_queue = fact.setter(), .of_value = fact.value_author()};
+  if (feature_level_of(state) < kSettersFeatureLevel) schedule.definition.setters = {};
+  command.put(schedule_key(fact.name()), encode(definition), {})
       .put_record(schedule_record_key(fact.name()), moved.progress(), {});
   return validate_schedule_name(fact.name());
 }
@@ -264,6 +273,10 @@ std::optional<v1::Fact> lasting_fact_of(const keyspace::View& view, const OwnedS
   if (fact && (fact->has_due_in_ms() || fact->has_done_for_ms() || fact->has_result())) return std::nullopt;
   // A destination of an earlier release does not know these, and must get the same digest.
   if (fact && fact->has_queue()) fact->mutable_queue()->clear_open();
+  if (fact) {
+    fact->clear_setter();
+    fact->clear_value_author();
+  }
   if (fact && fact->has_failures()) {
     fact->mutable_failures()->clear_attempts_before_death();
     fact->mutable_failures()->clear_is_superseded();

@@ -9,6 +9,7 @@
 #include "base/key_layout.h"
 #include "base/mark.h"
 #include "base/to_text.h"
+#include "coordination/queue/child_errors.h"
 #include "coordination/work/pool_records.h"
 
 namespace conclave::coordination {
@@ -21,12 +22,6 @@ constexpr size_t kCycleStepsMax = 16;
 constexpr size_t kParentsConsultedMax = 8;
 
 }  // namespace
-
-std::string describe_awaited_failure(const TaskName& name, const EndRecord& end) {
-  return fmt::format("the awaited task {} of {} {}{}{}", to_short_text(name.task), to_short_text(name.queue),
-                     end.ending == Ending::kDead ? "has died" : "was cancelled", end.value.empty() ? "" : ": ",
-                     end.value);
-}
 
 template <class Names, class Visit>
 bool AwaitedTasks::any_that_includes(Names& names, ByteView key, Visit visit) {
@@ -157,13 +152,16 @@ size_t AwaitedTasks::examine(const keyspace::View& view, size_t keys_max) {
     awaited.next_to_count.clear();
     awaited.ended = {};
     awaited.failure.clear();
+    awaited.child_error.clear();
   }
   const uint64_t ended_before = awaited.ended.all;
   if (awaited.stage == kCounting) {
     const auto count = [&](ByteView task, const EndRecord& record) {
       awaited.ended.add(name, task);
-      if (!is_done(record.ending) && awaited.failure.empty())
-        awaited.failure = describe_awaited_failure({.queue = name.queue(), .task = task}, record);
+      if (!is_done(record.ending) && awaited.failure.empty()) {
+        awaited.failure = describe_awaited_failure({.queue = name.queue(), .task = task}, record.ending);
+        awaited.child_error = record.value;
+      }
       return true;
     };
     if (auto rest = name.scan_ends(view, awaited.next_to_count, keys_max * kRecordsPerKey, count)) {
@@ -196,7 +194,8 @@ size_t AwaitedTasks::announce(size_t keys_max, const OnParent& on_parent) {
 // ---- Verdicts ----
 
 AwaitedTasks::Verdict AwaitedTasks::verdict_on(const v1::After& after) const {
-  std::string error;
+  Verdict verdict;
+  std::string& error = verdict.error;
   bool is_blocked = false;
   for (const v1::Awaited& each : after.awaited()) {
     const auto found = awaited_.find(each.name());
@@ -207,13 +206,18 @@ AwaitedTasks::Verdict AwaitedTasks::verdict_on(const v1::After& after) const {
     is_blocked = is_blocked || found == awaited_.end() || found->second.stage != Awaited::Stage::kCounted;
     if (is_blocked || !error.empty() || after.runs_after_failures()) continue;
     error = found->second.failure;
+    if (!found->second.child_error.empty()) {
+      verdict.child_queue = AwaitedName(each.name()).queue();
+      verdict.child_error = found->second.child_error;
+    }
     if (const uint64_t missing = found->second.ended.missing_of(each); error.empty() && missing > 0) {
       error = fmt::format("{} of the awaited tasks {} left no record: deleted, or its queue has not kept its result",
                           missing, to_short_text(each.name()));
     }
   }
   if (is_blocked) return {};
-  return {.may_run = error.empty(), .error = std::move(error)};
+  verdict.may_run = error.empty();
+  return verdict;
 }
 
 bool AwaitedTasks::expect_counted_tasks(v1::After& after) const {

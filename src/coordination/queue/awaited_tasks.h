@@ -51,6 +51,9 @@ class AwaitedTasks {
   struct Verdict {
     bool may_run = false;
     std::string error;  // set if the task must die
+    // If the cause is a dead task, its queue and its own error, which `error` does not quote.
+    std::string child_queue{};
+    std::string child_error{};
   };
   [[nodiscard]] Verdict verdict_on(const v1::After& after) const;
   // Adds the tasks that children have enqueued meanwhile to those that the parent expects. Otherwise a parent that is
@@ -76,6 +79,7 @@ class AwaitedTasks {
     std::string next_to_count;
     EndCount ended;
     std::string failure;                     // about the first task that has died or was cancelled
+    std::string child_error;                 // of that task
     bool is_too_large = false;               // its waiting parents die, and dead ones keep no results
     std::set<std::string, KeyLess> parents;  // the keys of their records
   };
@@ -114,8 +118,5 @@ class AwaitedTasks {
   std::set<std::string, KeyLess> vanished_tasks_;                  // their keys
   std::deque<Weighing> weighings_;                                 // at most one for each share
 };
-
-// Returns a sentence about an awaited task that has died or was cancelled.
-[[nodiscard]] std::string describe_awaited_failure(const TaskName& name, const EndRecord& end);
 
 }  // namespace conclave::coordination

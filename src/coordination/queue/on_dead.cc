@@ -10,6 +10,7 @@
 #include "base/mark.h"
 #include "base/to_text.h"
 #include "coordination/common/recipe.h"
+#include "coordination/common/sessions_backend.h"
 #include "coordination/names/name_owners.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/work/pool_records.h"
@@ -19,7 +20,16 @@
 namespace conclave::coordination {
 namespace {
 
+constexpr uint8_t kFormatVersion = 1;
 constexpr std::string_view kOriginQueueHeader = "conclave-origin-queue";
+
+std::string on_dead_record_key(ByteView queue) {
+  return concat({"on-dead/", queue});
+}
+
+bool share_namespace(const keyspace::View& view, ByteView queue, ByteView target) {
+  return view.namespaces().of_name(target) == view.namespaces().of_name(queue);
+}
 
 // Few queues have the setting, and parsing takes microseconds.
 std::string on_dead_in(ByteView settings) {
@@ -34,11 +44,52 @@ void add_header(std::string_view name, std::string_view value, Headers& headers)
 
 }  // namespace
 
+std::string encode(const OnDeadRecord& record) {
+  std::string out;
+  ByteWriter writer(out);
+  writer.fixed(kFormatVersion);
+  writer.sized(record.setter);
+  return out;
+}
+
+bool decode(ByteView bytes, OnDeadRecord& out) {
+  ByteReader reader(bytes);
+  const auto version = reader.fixed<uint8_t>();
+  out.setter = reader.sized();
+  return reader.finished() && version == kFormatVersion && !out.setter.empty();
+}
+
+std::string setter_of_on_dead(const keyspace::View& view, ByteView queue) {
+  const keyspace::Record* const stored = view.system_record(on_dead_record_key(queue));
+  OnDeadRecord record;
+  return stored != nullptr && decode(stored->value, record) ? record.setter : "";
+}
+
+void add_setter_of_on_dead(const keyspace::View& view, ByteView queue, std::string_view setter,
+                           CommandBuilder& command) {
+  const std::string key = on_dead_record_key(queue);
+  // A takeover changes only the record. Without this guard, its user could become the setter of another's new target.
+  command.if_record_written_at(key, written_at(view, key));
+  if (!setter.empty() && feature_level_of(view) >= kSettersFeatureLevel) {
+    command.put_record(key, encode(OnDeadRecord{.setter = std::string(setter)}), {});
+  } else if (view.system_record(key) != nullptr) {
+    command.erase_record(key);
+  }
+}
+
+std::optional<DetailedRefusal> denial_of_on_dead(const access::Check& user, ByteView queue, ByteView target) {
+  const bool may_read = access::Check(user).require_read_tasks(queue).allows();
+  if (may_read && access::Check(user).require_write_below(target).allows()) return std::nullopt;
+  return DetailedRefusal{reason::kPermissionDenied,
+                         fmt::format("on_dead needs the permission to {} the tasks of {}", may_read ? "write" : "read",
+                                     to_short_text(may_read ? target : queue)),
+                         keyspace::GrpcCode::kPermissionDenied};
+}
+
 std::optional<DetailedRefusal> refusal_of_on_dead(const keyspace::View& view, ByteView queue, ByteView target) {
   if (feature_level_of(view) < kAwaitingTasksFeatureLevel)
     return DetailedRefusal{reason::kNotYet, "on_dead needs feature level 13: upgrade every server"};
-  if (target == queue || target.ends_with(kDeadSide) ||
-      view.namespaces().of_name(target) != view.namespaces().of_name(queue)) {
+  if (target == queue || target.ends_with(kDeadSide) || !share_namespace(view, queue, target)) {
     return DetailedRefusal{reason::kInvalidRequest,
                            fmt::format("on_dead must name another queue in the namespace of '{}', and no dead letters",
                                        to_short_text(queue)),
@@ -47,12 +98,25 @@ std::optional<DetailedRefusal> refusal_of_on_dead(const keyspace::View& view, By
   return refusal_of_queue(view, target);
 }
 
-void add_copy_on_dead(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
+v1::QueueDescription::Suspension suspension_of_on_dead(const SessionsBackend& backend, ByteView queue,
+                                                       ByteView target) {
+  if (target.empty()) return v1::QueueDescription::NOT_SUSPENDED;
+  const keyspace::View& view = backend.view();
+  // A copy would escape the other namespace's limits, and could change it in the middle of a move.
+  if (!share_namespace(view, queue, target)) return v1::QueueDescription::OTHER_NAMESPACE;
+  const std::string setter = setter_of_on_dead(view, queue);
+  if (!setter.empty() && denial_of_on_dead(backend.check_user(setter), queue, target))
+    return v1::QueueDescription::NO_PERMISSION;
+  const bool can_take = is_queue(view, target) && !refusal_of_on_dead(view, queue, target);
+  return can_take ? v1::QueueDescription::NOT_SUSPENDED : v1::QueueDescription::NO_QUEUE;
+}
+
+void add_copy_on_dead(const SessionsBackend& backend, ByteView queue, const keyspace::KeyValue& task,
                       const TaskRecord& last_failure, CommandBuilder& command) {
+  const keyspace::View& view = backend.view();
   const std::optional<keyspace::KeyValue> declared = view.get(queue_key(queue));
   const std::string target = declared ? on_dead_in(declared->value) : "";
-  // A namespace may since have been put around one of the two.
-  if (target.empty() || !is_queue(view, target) || refusal_of_on_dead(view, queue, target)) return;
+  if (target.empty() || suspension_of_on_dead(backend, queue, target) != v1::QueueDescription::NOT_SUSPENDED) return;
   Headers own;
   (void)decode_headers(find_headers(view, queue, task), own);
   // Two queues that name each other would pass a task back and forth for ever.

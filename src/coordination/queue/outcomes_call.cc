@@ -6,7 +6,7 @@
 #include <fmt/format.h>
 
 #include "base/to_text.h"
-#include "coordination/queue/awaited_tasks.h"
+#include "coordination/queue/child_errors.h"
 #include "coordination/queue/queue_call.h"
 #include "coordination/queue/queue_calls.h"
 #include "coordination/work/after_record.h"
@@ -108,7 +108,9 @@ class ListOutcomesCall final : public TaskCall<v1::ListOutcomes> {
         outcome.set_result(std::string(record.value));
       } else {
         outcome.set_ending(record.ending == Ending::kDead ? v1::AwaitedOutcome::DEAD : v1::AwaitedOutcome::CANCELLED);
-        outcome.set_error(describe_awaited_failure({.queue = each.queue(), .task = task}, record));
+        std::string error = describe_awaited_failure({.queue = each.queue(), .task = task}, record.ending);
+        quote_error(with_errors_of_children(view(), host().check_caller(), std::string(record.value)), error);
+        outcome.set_error(std::move(error));
       }
       return true;
     };

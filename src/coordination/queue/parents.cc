@@ -6,6 +6,7 @@
 #include "base/key_layout.h"
 #include "base/mark.h"
 #include "coordination/queue/assignment_command.h"
+#include "coordination/queue/child_errors.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queues.h"
 
@@ -81,16 +82,18 @@ bool Queues::try_to_bury(const TaskName& name, Command& out) {
   if (found == queues_.end() || !task || !found->second.blocked.contains({task->create, std::string(name.task)}))
     return true;
   v1::After after = after_of(out.view, name.queue, *task).value_or(v1::After());
-  TaskRecord record{.attempts = task_record(out.view, name.queue, *task).attempts,
-                    .error = awaited_.verdict_on(after).error};
-  if (record.error.empty()) return true;
+  const AwaitedTasks::Verdict verdict = awaited_.verdict_on(after);
+  if (verdict.error.empty()) return true;
+  TaskRecord record{.attempts = task_record(out.view, name.queue, *task).attempts, .error = verdict.error};
+  if (verdict.child_queue == name.queue || !backend_.has_access_control())
+    quote_error(verdict.child_error, record.error);
   // A pause must not let tasks die: a restore uses one while it writes a family, task by task.
   const keyspace::Namespace* const space = out.view.namespaces().of_name(name.queue);
   if (found->second.settings.paused() || (space != nullptr && (space->is_closed || space->move.blocks_writes())))
     return false;
   record.error.resize(cut_text(record.error, kTaskErrorBytesMax).size());
   const uint64_t keep_ms = keep_ms_of_end(out.view, name.queue, found->second.settings, *task, record.error.size());
-  if (!add_dead_letter(out.view, name.queue, *task, record, keep_ms, out.runs, out.builder)) return false;
+  if (!add_dead_letter(backend_, name.queue, *task, record, keep_ms, out.runs, out.builder)) return false;
   REACHED(queue_parent_buried);
   if (awaited_.expect_counted_tasks(after))
     add_after({.queue = dead_letter_queue_name(name.queue), .task = name.task}, after, out.builder);

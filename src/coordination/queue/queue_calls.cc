@@ -1,5 +1,6 @@
 #include "coordination/queue/queue_calls.h"
 
+#include <algorithm>
 #include <optional>
 #include <utility>
 
@@ -8,6 +9,7 @@
 #include "base/feature_levels.h"
 #include "base/to_text.h"
 #include "coordination/common/recipe.h"
+#include "coordination/common/sessions_backend.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/inspection/declared_list_call.h"
 #include "coordination/queue/error_tally.h"
@@ -26,8 +28,10 @@ namespace {
 
 using keyspace::GrpcCode;
 
-v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView& view, Instant now,
-                              const std::string& name, size_t troubles_max) {
+v1::QueueDescription describe(InspectionHost& host, const std::string& name, size_t troubles_max) {
+  const Queues& queues = host.queues();
+  const keyspace::KeyspaceView view(host.keyspace());
+  const Instant now = host.now();
   v1::QueueDescription out;
   out.set_name(name);
   *out.mutable_settings() = queues.settings_of(view, name);
@@ -35,6 +39,8 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   const std::string end = claim_prefix_end(dead);
   out.set_result_bytes(view.task_outputs().of_queue(name).results);
   if (out.settings().keep_result_ms() > 0) out.set_result_limit_bytes(queues.result_room(view).limit_of(name));
+  out.set_on_dead_setter(to_text(setter_of_on_dead(view, name)));
+  out.set_on_dead_suspension(suspension_of_on_dead(host.backend(), name, out.settings().on_dead()));
   out.set_is_open(is_open(view, name));
   out.set_must_choose_openness(out.is_open() && !out.settings().has_open() && may_close_queues(view));
   out.set_dead_letters_are_a_pool(is_pool(view, dead_letter_queue_name(name)));
@@ -101,35 +107,72 @@ std::string_view fault_of_openness(const keyspace::View& view, ByteView queue, c
   return owner.empty() || owner == queue ? "" : "the dead tasks of a closed queue cannot be open: open that queue";
 }
 
-// Checks the setting `on_dead`, if that changes, and declares its queue. Returns false if it has ended the call.
-bool add_on_dead(InspectionHost& host, const std::string& queue, const std::string& target, CommandBuilder& command) {
-  const keyspace::KeyspaceView view(host.keyspace());
-  if (target.empty() || target == host.queues().settings_of(view, queue).on_dead()) return true;
-  const auto refuse = [&host](const v1::Error& error) {
-    host.fail(error);
-    return false;
-  };
-  if (!host.check_caller().require_write_below(target).allows()) {
-    return refuse(native_error(GrpcCode::kPermissionDenied, reason::kPermissionDenied,
-                               fmt::format("on_dead needs the permission to write the tasks of {}", target)));
-  }
-  if (const auto refusal = refusal_of_on_dead(view, queue, target)) return refuse(native_error(*refusal));
-  if (const std::optional<keyspace::KeyValue> declared = view.get(queue_key(target))) {
-    command.if_create_revision(declared->key, declared->create);
-    return true;
-  }
-  if (!host.reserve_queue(target)) return refuse(native_error(kTooManyQueues));
-  add_new_queue(view, target, kNoQueueSettings, false, command);
-  return true;
-}
-
-// The base of Create and Update.
+// The base of the calls that can give a queue the setting `on_dead`.
 template <class Request>
-class QueueSettingsCall : public QueueCall<Request> {
+class OnDeadCall : public QueueCall<Request> {
  public:
   using QueueCall<Request>::QueueCall;
 
  protected:
+  [[nodiscard]] std::string present_on_dead() {
+    return this->queues().settings_of(this->view(), this->queue()).on_dead();
+  }
+  // Returns whether the request names the target that the queue has already.
+  [[nodiscard]] bool repeats_on_dead() {
+    const std::string& target = this->request().settings().on_dead();
+    return !target.empty() && target == present_on_dead();
+  }
+  [[nodiscard]] v1::QueueDescription::Suspension suspension() {
+    return suspension_of_on_dead(this->host().backend(), this->queue(), present_on_dead());
+  }
+  // Returns whether the request repeats the setting, and would give it another setter who has the permissions.
+  [[nodiscard]] bool can_take_over() {
+    return repeats_on_dead() && feature_level_of(this->view()) >= kSettersFeatureLevel &&
+           this->caller_name() != setter_of_on_dead(this->view(), this->queue()) &&
+           !denial_of_on_dead(this->host().check_caller(), this->queue(), present_on_dead());
+  }
+  // Services declare their queues again and again, and two users must not keep taking the setting from each other.
+  [[nodiscard]] bool adopts_on_dead() {
+    return can_take_over() && (setter_of_on_dead(this->view(), this->queue()).empty() ||
+                               suspension() == v1::QueueDescription::NO_PERMISSION);
+  }
+  void add_takeover(CommandBuilder& command) {
+    if (const std::optional<keyspace::KeyValue> declared = this->view().get(queue_key(this->queue())))
+      command.if_value(declared->key, declared->value);
+    add_setter_of_on_dead(this->view(), this->queue(), this->caller_name(), command);
+  }
+  // Checks the target, declares its queue, and makes the caller the setter. Returns false if it has ended the call.
+  [[nodiscard]] bool add_on_dead(const std::string& target, CommandBuilder& command) {
+    const keyspace::KeyspaceView state = this->view();
+    add_setter_of_on_dead(state, this->queue(), target.empty() ? "" : this->caller_name(), command);
+    if (target.empty()) return true;
+    if (!this->check(denial_of_on_dead(this->host().check_caller(), this->queue(), target)) ||
+        !this->check(refusal_of_on_dead(state, this->queue(), target)))
+      return false;
+    if (const std::optional<keyspace::KeyValue> declared = state.get(queue_key(target))) {
+      command.if_create_revision(declared->key, declared->create);
+      return true;
+    }
+    if (!this->host().reserve_queue(target)) {
+      this->fail(native_error(kTooManyQueues));
+      return false;
+    }
+    add_new_queue(state, target, kNoQueueSettings, false, command);
+    return true;
+  }
+};
+
+// The base of Create and Update.
+template <class Request>
+class QueueSettingsCall : public OnDeadCall<Request> {
+ public:
+  using OnDeadCall<Request>::OnDeadCall;
+
+ protected:
+  // Returns whether an unchanged `on_dead` is to be treated as a new one.
+  [[nodiscard]] virtual bool renews_on_dead() { return false; }
+  // A service that repeats its settings must be able to start under a full quota.
+  [[nodiscard]] bool may_skip_write() const override { return only_adopts_; }
   // Stores the settings, and calls done() when they are in force.
   void store(const v1::QueueSettings& settings, CommandBuilder command = {}) {
     std::string_view fault = validate_settings(settings);
@@ -138,15 +181,23 @@ class QueueSettingsCall : public QueueCall<Request> {
     const std::string text = encode(settings);
     const std::optional<keyspace::KeyValue> declared = this->view().get(queue_key(this->queue()));
     stored_ = decode_queue_settings(text);
-    if (declared && declared->value == text) return this->done();
-    if (!add_on_dead(this->host(), this->queue(), settings.on_dead(), command)) return;
-    add_queue_settings(this->view(), this->queue(), settings, command);
+    const bool sets_on_dead = settings.on_dead() != this->present_on_dead() || renews_on_dead();
+    const bool is_unchanged = declared && declared->value == text && !sets_on_dead;
+    only_adopts_ = is_unchanged && this->adopts_on_dead();
+    if (is_unchanged && !only_adopts_) return this->done();
+    if (sets_on_dead && !this->add_on_dead(settings.on_dead(), command)) return;
+    if (only_adopts_) {
+      this->add_takeover(command);
+    } else {
+      add_queue_settings(this->view(), this->queue(), settings, command);
+    }
     this->write_command(command.build());
   }
   [[nodiscard]] const v1::QueueSettings& stored() const { return stored_; }
 
  private:
   v1::QueueSettings stored_;
+  bool only_adopts_ = false;
 };
 
 class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
@@ -200,9 +251,9 @@ class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
   bool existed_ = false;
 };
 
-class DeclareQueueCall final : public QueueCall<v1::DeclareQueue> {
+class DeclareQueueCall final : public OnDeadCall<v1::DeclareQueue> {
  public:
-  using QueueCall::QueueCall;
+  using OnDeadCall::OnDeadCall;
 
  protected:
   bool run_step(uint32_t&) override {
@@ -213,6 +264,10 @@ class DeclareQueueCall final : public QueueCall<v1::DeclareQueue> {
     in_force_ = queues().settings_of(view(), queue());
     CommandBuilder command;
     plan_ = plan_declaration(view(), queue(), request().declarer(), exists ? &in_force_ : nullptr, news, command);
+    if (adopts_on_dead()) {
+      add_takeover(command);
+      plan_.write = std::max(plan_.write, DeclarationPlan::Write::kRecordOnly);
+    }
     if (plan_.write == DeclarationPlan::Write::kNone) {
       done();
     } else if (may_skip_write()) {
@@ -221,7 +276,7 @@ class DeclareQueueCall final : public QueueCall<v1::DeclareQueue> {
       fail(native_error(kTooManyQueues));
     } else {
       apply(news);
-      if (!add_on_dead(host(), queue(), in_force_.on_dead(), command)) return true;
+      if (in_force_.on_dead() != present_on_dead() && !add_on_dead(in_force_.on_dead(), command)) return true;
       add_queue_settings(view(), queue(), in_force_, command);
       write_command(command.build());
     }
@@ -274,6 +329,10 @@ class UpdateQueueCall final : public QueueSettingsCall<v1::UpdateQueue> {
     store(settings, std::move(command));
     return true;
   }
+  // An operator who sets a suspended `on_dead` again must either cure it or learn why not.
+  bool renews_on_dead() override {
+    return can_take_over() || (repeats_on_dead() && suspension() != v1::QueueDescription::NOT_SUSPENDED);
+  }
   void done() override {
     v1::QueueUpdated updated;
     *updated.mutable_settings() = stored();
@@ -294,7 +353,7 @@ class DescribeQueueCall final : public QueueCall<v1::DescribeQueue> {
     }
     const bool has_errors = request().with_errors() && host().check_caller().may_read_below(queue());
     if (has_errors && !count_errors(units)) return false;
-    v1::QueueDescription out = describe(queues(), view(), host().now(), queue(), kTroublesDescribedMax);
+    v1::QueueDescription out = describe(host(), queue(), kTroublesDescribedMax);
     if (has_errors && tally_) {
       for (v1::ErrorCount& counts : tally_->commonest()) *out.add_errors() = std::move(counts);
     }
@@ -366,7 +425,7 @@ class ListQueuesCall final : public DeclaredListCall<v1::ListQueues, v1::QueueLi
  protected:
   bool is_index_current() override { return host().queues().is_current(); }
   void add(const std::string& name, v1::QueueList& list) override {
-    *list.add_queues() = describe(host().queues(), view(), host().now(), name, kTroublesListedMax);
+    *list.add_queues() = describe(host(), name, kTroublesListedMax);
   }
 };
 

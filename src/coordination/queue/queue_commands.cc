@@ -5,6 +5,7 @@
 
 #include "base/key_layout.h"
 #include "coordination/common/recipe.h"
+#include "coordination/common/sessions_backend.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/names/name_owners.h"
 #include "coordination/queue/on_dead.h"
@@ -139,8 +140,9 @@ void add_done_timer(const TaskName& name, uint64_t unique_for_ms, CommandBuilder
   command.put_record(done_timer_key(name), encode(TimerRecord{.time = length}), {});
 }
 
-bool add_dead_letter(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
+bool add_dead_letter(const SessionsBackend& backend, ByteView queue, const keyspace::KeyValue& task,
                      const TaskRecord& last_failure, uint64_t keep_ms, RunChanges& runs, CommandBuilder& command) {
+  const keyspace::View& view = backend.view();
   if (!view.namespaces().owns_dead_letters(queue)) return false;
   const std::string dead_queue = dead_letter_queue_name(queue);
   const TaskName name{.queue = queue, .task = task_name_of(queue, task)};
@@ -155,7 +157,7 @@ bool add_dead_letter(const keyspace::View& view, ByteView queue, const keyspace:
   command.put(dead_key, task.value, {});
   add_task_reset(view, dead, command);
   add_attachments_of(view, queue, task, dead, command);
-  add_copy_on_dead(view, queue, task, last_failure, command);
+  add_copy_on_dead(backend, queue, task, last_failure, command);
   const TaskRecord record{.error = last_failure.error,
                           .stack_trace = last_failure.stack_trace,
                           .attempts_before_death = has_end_records(view) ? attempts : 0};
@@ -209,6 +211,7 @@ RetryResult add_failed_task_retry(const keyspace::View& view, const TaskName& na
 std::string encode_delete_queue(const keyspace::View& view, ByteView queue) {
   CommandBuilder command;
   add_declaration_erasure(view, queue, command);
+  add_setter_of_on_dead(view, queue, {}, command);
   add_queue_deletion(view, queue, command);
   return command.build();
 }

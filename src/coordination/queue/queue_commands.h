@@ -14,6 +14,7 @@
 namespace conclave::coordination {
 
 class Queues;
+class SessionsBackend;
 
 // Makes the leader's assignment in flight fail, if that is applied after this command.
 void add_queue_sequencer_write(CommandBuilder& command);
@@ -55,7 +56,7 @@ void add_done_timer(const TaskName& name, uint64_t unique_for_ms, CommandBuilder
 
 // Moves the task to the dead-letter queue. Returns false, and adds nothing, if the key there is a pool's item, a
 // group's member or a lock's claim. The caller must guard the task, and add the stack trace if that is kept.
-[[nodiscard]] bool add_dead_letter(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
+[[nodiscard]] bool add_dead_letter(const SessionsBackend& backend, ByteView queue, const keyspace::KeyValue& task,
                                    const TaskRecord& last_failure, uint64_t keep_ms, RunChanges& runs,
                                    CommandBuilder& command);
 

@@ -6,6 +6,7 @@
 #include "base/key_layout.h"
 #include "base/to_text.h"
 #include "coordination/queue/blame.h"
+#include "coordination/queue/child_errors.h"
 #include "coordination/timer/timers.h"
 #include "coordination/work/after_record.h"
 #include "coordination/work/pool_records.h"
@@ -144,7 +145,13 @@ v1::TaskDescription describe_task(InspectionHost& host, ByteView queue, const ke
 
 std::optional<v1::TaskDescription> describe_in_full(InspectionHost& host, const TaskName& name) {
   std::optional<v1::TaskDescription> task = describe_latest(host, name);
-  if (task && !host.check_caller().may_read_below(name.queue)) hide_values(*task);
+  if (!task) return task;
+  const access::Check caller = host.check_caller();
+  if (caller.may_read_below(name.queue)) {
+    task->set_error(with_errors_of_children(keyspace::KeyspaceView(host.keyspace()), caller, task->error()));
+  } else {
+    hide_values(*task);
+  }
   return task;
 }
 

@@ -94,7 +94,14 @@ bool needs_creator(const keyspace::View& view, ByteView name, const ScheduleDefi
   return definition.creator.empty() && view.namespaces().of_name(name) != view.namespaces().of_name(definition.queue);
 }
 
+bool is_suspended(const SessionsBackend& backend, ByteView name, const ScheduleDefinition& definition) {
+  const ScheduleSetters& setters = definition.setters;
+  if (definition.value.empty() || setters.of_queue.empty() || setters.of_queue == setters.of_value) return false;
+  return !backend.check_user(setters.of_queue).may_read_below(name);
+}
+
 bool may_fire(const SessionsBackend& backend, ByteView name, const ScheduleDefinition& definition) {
+  if (is_suspended(backend, name, definition)) return false;
   return (definition.creator.empty() && !needs_creator(backend.view(), name, definition)) ||
          backend.may_put_tasks(definition.creator, definition.queue);
 }

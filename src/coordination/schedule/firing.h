@@ -36,6 +36,8 @@ void count_skipped(SkipCause cause, uint64_t count, int64_t last, ScheduleProgre
                                     const ScheduleDefinition& definition);
 // A schedule from before access control has no creator. It needs none while its queue is in its own namespace.
 [[nodiscard]] bool needs_creator(const keyspace::View& view, ByteView name, const ScheduleDefinition& definition);
+// Returns whether the value is another user's, and the user who has chosen the queue may not read it.
+[[nodiscard]] bool is_suspended(const SessionsBackend& backend, ByteView name, const ScheduleDefinition& definition);
 // Returns whether access control lets the schedule put its tasks.
 [[nodiscard]] bool may_fire(const SessionsBackend& backend, ByteView name, const ScheduleDefinition& definition);
 // Returns an upper bound on what a run adds to the usage: its task, its queue's declaration and its progress.

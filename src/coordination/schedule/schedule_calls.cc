@@ -7,7 +7,9 @@
 
 #include <fmt/format.h>
 
+#include "base/feature_levels.h"
 #include "base/key_layout.h"
+#include "base/to_text.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/names/name_owners.h"
@@ -157,9 +159,44 @@ class ScheduleChangeCall : public ScheduleCall<Request> {
   using ScheduleCall<Request>::ScheduleCall;
 
  protected:
-  [[nodiscard]] std::string caller_name() {
-    const access::Rights* const rights = this->host().check_caller().rights();
-    return rights == nullptr ? "" : rights->name;
+  // Says what the request has spelled out, as opposed to what it keeps from the stored definition.
+  struct Given {
+    bool queue = false;
+    bool value = false;
+    bool takes_over = false;
+  };
+  // Decides the setters of the new definition. Ends the call and returns false if the change would send the value to a
+  // queue that was chosen by somebody who may not read it.
+  [[nodiscard]] bool check_setters(const ScheduleDefinition& before, const Given& given, ScheduleDefinition& wanted) {
+    const SessionsBackend& backend = this->host().backend();
+    const std::string caller = this->caller_name();
+    const bool changes_queue = wanted.queue != before.queue;
+    const bool changes_value = wanted.value != before.value;
+    const bool is_stopped = !may_fire(backend, this->name(), before);
+    const bool may_read = this->host().check_caller().may_read_below(this->name());
+    ScheduleSetters& setters = wanted.setters = before.setters;
+    if (given.queue && given.value && (changes_queue || changes_value || is_stopped)) {
+      setters = {.of_queue = caller, .of_value = caller};
+    } else {
+      if (changes_value) setters.of_value = caller;
+      if (changes_queue || (may_read && (given.takes_over || (given.queue && is_stopped)))) setters.of_queue = caller;
+    }
+    // A new value does no harm to a schedule that is stopped already, since that stays so until somebody takes it over.
+    const bool must_run = changes_queue || given.takes_over || (changes_value && !is_stopped);
+    if (must_run && is_suspended(backend, this->name(), wanted)) {
+      return this->refuse(
+          {GrpcCode::kPermissionDenied, reason::kPermissionDenied,
+           changes_value
+               ? fmt::format(
+                     "the queue {} was chosen by '{}', who may not read the schedule: to send your value there, "
+                     "name the queue too",
+                     wanted.queue, to_text(setters.of_queue))
+               : fmt::format("choosing the queue for another user's value needs the permission to read below {}/: or "
+                             "else give both the queue and a value",
+                             this->name())});
+    }
+    if (feature_level_of(this->view()) < kSettersFeatureLevel) setters = {};
+    return true;
   }
   [[nodiscard]] bool check_definition(const ScheduleDefinition& definition) {
     const std::string fault = fault_of_definition(definition, this->wall_seconds());
@@ -271,7 +308,8 @@ class CreateScheduleCall final : public ScheduleChangeCall<v1::CreateSchedule> {
       refuse({GrpcCode::kFailedPrecondition, reason::kScheduleDiffers,
               fmt::format("the schedule {} exists, and has {}: to change it, create it with the option `replace`",
                           name(), difference)});
-    } else {
+    } else if (check_setters(stored ? stored->definition : ScheduleDefinition(), {.queue = true, .value = true},
+                             definition)) {
       store(stored, std::move(wanted));
     }
   }
@@ -293,7 +331,12 @@ class UpdateScheduleCall final : public ScheduleChangeCall<v1::UpdateSchedule> {
     paused.is_paused = true;
     const bool only_pauses = wanted.definition == paused && !request().reset();
     if (!only_pauses && wanted.definition.creator.empty()) wanted.definition.creator = caller_name();
-    if (only_pauses || check_definition(wanted.definition)) store(stored, std::move(wanted));
+    const Given given{.queue = request().settings().has_queue(),
+                      .value = request().settings().has_value(),
+                      .takes_over = request().take_over()};
+    if (only_pauses ||
+        (check_definition(wanted.definition) && check_setters(stored->definition, given, wanted.definition)))
+      store(stored, std::move(wanted));
   }
 };
 
@@ -324,6 +367,11 @@ class RunScheduleCall final : public ScheduleCall<v1::RunSchedule> {
  private:
   // The gate refuses the write if the quota is full or the namespace is closed, and knows the right words for that.
   [[nodiscard]] bool check_no_obstacle(const ScheduleDefinition& definition) {
+    if (is_suspended(host().backend(), name(), definition)) {
+      return refuse({GrpcCode::kPermissionDenied, reason::kPermissionDenied,
+                     "the user who chose the schedule's queue may not read its value; a user who may read it can run "
+                     "`conclave schedule set --take-over`"});
+    }
     if (!may_fire(host().backend(), name(), definition)) {
       return refuse({GrpcCode::kPermissionDenied, reason::kPermissionDenied,
                      "the schedule's creator may not write to its queue; `conclave schedule set --take-over` makes "

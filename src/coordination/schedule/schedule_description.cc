@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/key_layout.h"
+#include "base/to_text.h"
 #include "coordination/common/recipe.h"
 #include "coordination/schedule/firing.h"
 #include "coordination/schedule/runs.h"
@@ -102,6 +103,8 @@ v1::ScheduleDescription describe_schedule(const SessionsBackend& backend, const 
   describe_settings(definition, *out.mutable_settings());
   out.set_creator(definition.creator);
   out.set_needs_creator(needs_creator(backend.view(), name, definition));
+  out.set_queue_setter(to_text(definition.setters.of_queue));
+  out.set_is_suspended(is_suspended(backend, name, definition));
   out.set_is_unfinished(is_last_run_unfinished(backend.view(), progress));
   out.mutable_last_run()->set_state(state_of_last_run(backend.view(), progress));
   if (!definition.allows_overlap) {

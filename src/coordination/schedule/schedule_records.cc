@@ -16,6 +16,8 @@ namespace {
 constexpr uint8_t kFormatVersion = 1;
 // It adds the fields of feature level 9, and is written only if one of them is set.
 constexpr uint8_t kTrackingVersion = 2;
+// It adds the setters to a definition, and is written only if there is one.
+constexpr uint8_t kSettersVersion = 3;
 constexpr size_t kFirstSkipCauseCount = v1::SkippedRuns::NOT_STARTED;
 static_assert(kSkipCauseCount == kFirstSkipCauseCount + 1);
 constexpr size_t kInstantBytes = 20;
@@ -25,6 +27,11 @@ int64_t read_schedule_time(ByteReader& reader) {
   const uint64_t time = reader.varint();
   if (time > calendar::kEndOfTime) reader.reject();
   return static_cast<int64_t>(time);
+}
+
+uint8_t version_of_definition(const ScheduleDefinition& definition) {
+  if (definition.setters != ScheduleSetters()) return kSettersVersion;
+  return definition.start_within_ms != 0 ? kTrackingVersion : kFormatVersion;
 }
 
 bool has_tracking(const ScheduleProgress& progress) {
@@ -117,7 +124,8 @@ std::optional<RunName> parse_run_name(ByteView task) {
 std::string encode(const ScheduleDefinition& definition) {
   std::string out;
   ByteWriter writer(out);
-  writer.fixed(definition.start_within_ms != 0 ? kTrackingVersion : kFormatVersion);
+  const uint8_t version = version_of_definition(definition);
+  writer.fixed(version);
   writer.varint((definition.allows_overlap ? 1U : 0U) | (definition.is_paused ? 2U : 0U));
   writer.sized(definition.expression);
   writer.sized(definition.time_zone);
@@ -125,7 +133,11 @@ std::string encode(const ScheduleDefinition& definition) {
   writer.varint(definition.late_max_ms);
   writer.sized(definition.creator);
   writer.sized(definition.value);
-  if (definition.start_within_ms != 0) writer.varint(definition.start_within_ms);
+  if (version >= kTrackingVersion) writer.varint(definition.start_within_ms);
+  if (version >= kSettersVersion) {
+    writer.sized(definition.setters.of_queue);
+    writer.sized(definition.setters.of_value);
+  }
   return out;
 }
 
@@ -141,10 +153,11 @@ bool decode(ByteView bytes, ScheduleDefinition& out) {
   out.late_max_ms = reader.varint();
   out.creator = reader.sized();
   out.value = reader.sized();
-  out.start_within_ms = version == kTrackingVersion ? reader.varint() : 0;
-  return reader.finished() && version == (out.start_within_ms != 0 ? kTrackingVersion : kFormatVersion) && flags <= 3 &&
-         !validate_queue_name(out.queue) && std::max(out.late_max_ms, out.start_within_ms) <= kLateMsMax &&
-         out.value.size() <= kTaskBytesMax;
+  out.start_within_ms = version >= kTrackingVersion ? reader.varint() : 0;
+  out.setters.of_queue = version >= kSettersVersion ? reader.sized() : ByteView();
+  out.setters.of_value = version >= kSettersVersion ? reader.sized() : ByteView();
+  return reader.finished() && version == version_of_definition(out) && flags <= 3 && !validate_queue_name(out.queue) &&
+         std::max(out.late_max_ms, out.start_within_ms) <= kLateMsMax && out.value.size() <= kTaskBytesMax;
 }
 
 std::string encode(const ScheduleProgress& progress) {

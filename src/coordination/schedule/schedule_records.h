@@ -33,6 +33,14 @@ inline constexpr size_t kEarlierQueuesMax = 8;
 using SkipCause = v1::SkippedRuns::Cause;
 inline constexpr size_t kSkipCauseCount = v1::SkippedRuns::Cause_ARRAYSIZE;
 
+// The users who have decided where a schedule's value goes. A name is empty if that was done without access control, or
+// below feature level 14.
+struct ScheduleSetters {
+  std::string of_queue;
+  std::string of_value;
+  friend bool operator==(const ScheduleSetters&, const ScheduleSetters&) = default;
+};
+
 struct ScheduleDefinition {
   std::string expression;
   std::string time_zone;
@@ -44,6 +52,7 @@ struct ScheduleDefinition {
   // A name and not an id, because it must mean the same user after a move to another cluster.
   std::string creator;
   uint64_t start_within_ms = 0;  // zero means no limit
+  ScheduleSetters setters{};
   friend bool operator==(const ScheduleDefinition&, const ScheduleDefinition&) = default;
 };
 

@@ -1,6 +1,7 @@
 // The key and the record of a schedule, and a namespace's limit of schedules, as frozen with feature level 8.
 #include <gtest/gtest.h>
 
+#include "coordination/queue/on_dead.h"
 #include "coordination/schedule/schedule_records.h"
 #include "tests/formats/compat/golden.h"
 
@@ -78,6 +79,25 @@ TEST(Schedules, TheFieldsOfLevel9AreWrittenAndReadAsTheyWere) {
   ScheduleValues read;
   EXPECT_TRUE(decode(golden.at("definition"), read.definition) && read.definition == values.definition);
   EXPECT_TRUE(decode(golden.at("progress"), read.progress) && read.progress == values.progress);
+}
+
+TEST(Schedules, TheSettersOfLevel14AreWrittenAndReadAsTheyWere) {
+  ScheduleValues values;
+  values.definition.setters = {.of_queue = "bob", .of_value = "cy"};
+  const coordination::OnDeadRecord on_dead{.setter = "ann"};
+  expect_golden_text("14/setters.txt", "Setters: docs/internals/coordination.md",
+                     {{"definition", encode(values.definition)}, {"on-dead", encode(on_dead)}});
+  auto golden = read_golden_text("14/setters.txt");
+  coordination::ScheduleDefinition definition;
+  coordination::OnDeadRecord record;
+  EXPECT_TRUE(decode(golden.at("definition"), definition) && definition == values.definition);
+  EXPECT_TRUE(decode(golden.at("on-dead"), record) && record == on_dead);
+
+  EXPECT_TRUE(decode(read_golden_text(kGoldenSchedules).at("definition"), definition));
+  EXPECT_EQ(definition.setters, coordination::ScheduleSetters());
+  for (auto& [name, bytes] : golden) ++bytes.front();
+  EXPECT_FALSE(decode(golden.at("definition"), definition));
+  EXPECT_FALSE(decode(golden.at("on-dead"), record));
 }
 
 }  // namespace

@@ -104,7 +104,7 @@ interface PassPart { tasks?: string; skipped?: string; cursor?: string; forgotte
 interface Queue extends Named {
   waiting?: string; running?: string; later?: string; dead?: string; workers?: string; oldest_ms?: string; set_aside?: WorkerTrouble[];
   wait_message?: string; retrying?: string; failing_for_ms?: string; history?: AttemptCounts[]; is_open?: boolean; blocked?: string;
-  errors?: { error: string; tasks?: number; dead?: number }[];
+  errors?: { error: string; tasks?: number; dead?: number }[]; on_dead_setter?: string; on_dead_suspension?: string;
   settings?: {
     attempts?: number; backoff_ms?: string; backoff_max_ms?: string; running_max?: number; starts_per_second?: number;
     running_per_key_max?: number; unique_for_ms?: string; paused?: boolean; keep_result_ms?: string; on_dead?: string;
@@ -121,7 +121,7 @@ interface Schedule extends Named {
   creator?: string; next?: ScheduleTime[]; last?: ScheduleTime; runs?: string; skipped?: { cause: string; count: string }[];
   last_skipped?: ScheduleTime; obstacle?: string; ahead_until?: ScheduleTime; overdue_since?: ScheduleTime; fault?: string;
   is_closed?: boolean; values_hidden?: boolean; last_task?: string; last_run?: { state?: string; time?: ScheduleTime }; blocking_task?: string;
-  failed_in_a_row?: string; skipped_in_a_row?: string;
+  failed_in_a_row?: string; skipped_in_a_row?: string; queue_setter?: string; is_suspended?: boolean;
 }
 interface ScheduleList extends Paged { schedules?: Schedule[] }
 

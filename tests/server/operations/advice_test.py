@@ -397,6 +397,14 @@ class Work(Advice):
         self.type(cancel, QUEUE="steps", TASK="first")
         self.wait_healed("tasks_in_a_cycle")
 
+    def test_advice_for_on_dead_suspended(self):
+        self.start_alone()
+        self.conclave("queue", "create", "team/emails", "--on-dead", "failures")
+        self.conclave("namespace", "create", "team")
+        (set_again,) = self.advice_for("on_dead_suspended")
+        self.type(set_again, QUEUE="team/failures")
+        self.wait_healed("on_dead_suspended")
+
     def test_advice_for_dead_tasks(self):
         self.start_alone()
         self.conclave("queue", "create", "emails", "--open")
