@@ -28,7 +28,8 @@ conclave_library(conclave_sim_node
   SOURCES access/access_check.cc access/access_calls.cc access/access_operator.cc access/access_requests.cc access/access_rules.cc
     access/access_suite.cc coordination/checks/blame_check.cc coordination/checks/candidate_check.cc coordination/checks/group_check.cc
     coordination/checks/layers_check.cc
-    access/access_clients.cc coordination/checks/claim_history.cc coordination/checks/attachment_check.cc coordination/checks/ending_check.cc
+    access/access_clients.cc access/access_redirects.cc
+    coordination/checks/claim_history.cc coordination/checks/attachment_check.cc coordination/checks/ending_check.cc
     coordination/checks/enqueue_check.cc
     coordination/checks/idle_check.cc
     coordination/checks/leader_check.cc coordination/checks/operator_check.cc coordination/checks/pool_check.cc

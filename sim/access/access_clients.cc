@@ -33,7 +33,8 @@ AccessClients::AccessClients(World& world, NodeCluster& cluster, RunResult& resu
       access_check_(calls_.access_check()),
       random_(calls_.generator("access.clients")),
       requests_(access_check_, calls_.generator("access.requests")),
-      operator_(access_check_, calls_.generator("access.operator")) {}
+      operator_(access_check_, calls_.generator("access.operator")),
+      redirects_(calls_, cluster) {}
 
 void AccessClients::start() {
   if (cluster_.has_own_clients()) access_check_.expect_other_writers();
@@ -46,6 +47,8 @@ void AccessClients::start() {
   schedule_repeatedly(milliseconds(150), &AccessClients::grant_lease);
   schedule_repeatedly(milliseconds(100), &AccessClients::watch);
   schedule_repeatedly(milliseconds(300), &AccessClients::open_session);
+  // The other workloads' checks expect to know every queue.
+  if (!cluster_.has_own_clients()) schedule_repeatedly(milliseconds(300), &AccessClients::redirect);
 }
 
 void AccessClients::schedule_repeatedly(Duration mean, void (AccessClients::*act)()) {

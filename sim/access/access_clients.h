@@ -10,6 +10,7 @@
 
 #include "sim/access/access_calls.h"
 #include "sim/access/access_operator.h"
+#include "sim/access/access_redirects.h"
 #include "sim/access/access_requests.h"
 
 namespace conclave::sim {
@@ -40,6 +41,7 @@ class AccessClients final : public Workload {
   void send_key_request();
   void grant_lease();
   void watch();
+  void redirect() { redirects_.redirect(draw_caller()); }
   void probe_lagging_servers();
 
   void open_session();
@@ -54,6 +56,7 @@ class AccessClients final : public Workload {
   Random random_;
   AccessRequests requests_;
   AccessOperator operator_;
+  AccessRedirects redirects_;
   std::map<std::string, std::vector<Caller>> tokens_by_user_;  // each user's tokens, oldest first
   std::map<std::string, std::string> last_passwords_;          // keyed by user name
   size_t pending_rule_change_count_ = 0;
