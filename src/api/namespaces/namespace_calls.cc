@@ -37,8 +37,10 @@ std::string_view fault_of_name(std::string_view name) {
       !std::ranges::all_of(name, is_allowed)) {
     return R"(a namespace's name has 1 to 63 letters, digits, "-", "_" and ".", and begins with a letter or digit)";
   }
-  if (name == keyspace::kDefaultNamespaceName || name == access::kRoot || name == access::kMonitor)
-    return "the names default, root and monitor are reserved";
+  // A namespace comes with a role of its name, which would replace the built-in one.
+  if (name == keyspace::kDefaultNamespaceName || name == access::kRoot || name == access::kMonitor ||
+      name == access::kBackup)
+    return "the names default, root, monitor and backup are reserved";
   return {};
 }
 

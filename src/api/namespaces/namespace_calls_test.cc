@@ -8,7 +8,7 @@ namespace {
 using NamespaceCallsTest = testing::NamespacesFixture;
 
 TEST_F(NamespaceCallsTest, BadRequestsAreRefusedWithTheirCause) {
-  for (const char* const name : {"", "default", "root", "monitor", "a b", "-a", "a/b", "a\\\"b"}) {
+  for (const char* const name : {"", "default", "root", "monitor", "backup", "a b", "-a", "a/b", "a\\\"b"}) {
     EXPECT_EQ(reason("", kCreate, fmt::format("name: '{}'", name)), "INVALID_NAME") << name;
   }
   EXPECT_EQ(reason("", kCreate, "name: 'ann'"), "NAMESPACE_EXISTS");

@@ -225,8 +225,9 @@ class Alone(Case):
             call("user/add", name=user, password="secret")
             if role:
                 call("user/grant", user=user, role=role)
-        # A namespace of that name brings a role of that name, which gives no more than any other.
-        self.conclave("namespace", "create", "backup")
+        # etcd has no built-in role of this name, so its users may add their own. That gives no more than any other.
+        self.conclave("role", "add", "backup")
+        self.conclave("role", "grant", "backup", "readwrite", "backup/")
         call("user/grant", user="team", role="backup")
         call("enable")
 
