@@ -11,6 +11,7 @@
 #include "cli/framework/exit_code.h"
 #include "cli/framework/failure.h"
 #include "cli/framework/segment_flag.h"
+#include "cli/operate/restore_warning.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "server/recovery/recover.h"
@@ -128,6 +129,7 @@ Outcome<> run_apply(server::RecoverOptions options) {
       "above {}, older ones are compacted\n",
       options.data, options.name, outcome.cluster.value(), outcome.index, outcome.revision_before, outcome.revision);
   std::fflush(stdout);
+  warn_if_access_control_is_off(outcome);
   print_progress(
       server::parse_join(options.join)->size() == 1
           ? "start it with the same --join"

@@ -14,6 +14,7 @@
 #include "cli/framework/commands.h"
 #include "cli/framework/exit_code.h"
 #include "cli/framework/segment_flag.h"
+#include "cli/operate/restore_warning.h"
 #include "cli/operate/snapshot_output.h"
 #include "cli/operate/snapshot_sources.h"
 #include "cli/output/json.h"
@@ -206,6 +207,7 @@ Outcome<> run_restore(const server::RestoreOptions& options) {
   std::fflush(stdout);
   if (!begun.has_keys)
     print_progress("warning: this backup has no keys. If it was made after the data was lost, restore an older one");
+  warn_if_access_control_is_off(begun);
   print_progress(
       options.join.empty() ? fmt::format("start it: conclave start --name {} --data {}", options.name, options.data)
       : server::parse_join(options.join)->size() == 1

@@ -4,6 +4,7 @@
 #include <array>
 #include <filesystem>
 
+#include "access/rules.h"
 #include "coordination/common/retired_sessions.h"
 #include "coordination/schedule/schedule_records.h"
 #include "env/posix/clock.h"
@@ -68,6 +69,9 @@ Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewSe
   env::PosixClock clock;
   RebuiltCluster begun{.index = old.last.index, .revision_before = keyspace.revision().value()};
   begun.has_keys = keyspace.store().tree().totals({.kind = keyspace::KeyRange::Kind::kFrom}).live_keys > 0;
+  access::Rules rules;
+  rules.load(keyspace.tables());
+  begun.has_access_control = rules.enabled();
   node::retire_sessions(keyspace);
   if (old.may_have_holders) node::pause_grants(keyspace, coordination::kGrantPause);
   node::forget_members(keyspace.tables());

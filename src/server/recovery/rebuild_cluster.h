@@ -37,6 +37,7 @@ struct RebuiltCluster {
   int64_t revision_before = 0;
   int64_t revision = 0;  // The new cluster's revisions will be higher.
   bool has_keys = false;
+  bool has_access_control = false;
 };
 // Writes the data directory of `server`. The same state, server list and --above always yield the same cluster id.
 // `term` must be higher than every term in the old log.
