@@ -44,7 +44,7 @@ def configuration(conclave: str) -> str:
         "Configuration",
         "These are the settings of `conclave start`. The key `client_listen` of the TOML file is also the flag `--client-listen` and the\n"
         "variable `CONCLAVE_CLIENT_LISTEN`. Flags override the environment, which overrides the file that `--config` names.\n"
-        "In the file, `join`, `client_advertise` and `allowed_hosts` can also be lists of strings.",
+        "In the file, `join`, `client_advertise`, `allowed_hosts` and `workload_ca` can also be lists of strings.",
         table(["key", "default", "meaning"], rows),
         "The quota, the election timeout, clock-lease reads and the hold on the feature level apply to the whole cluster.\n"
         "`conclave setting ls` shows them, and `conclave setting NAME VALUE` changes one.")

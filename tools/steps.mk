@@ -19,6 +19,7 @@ upgrade:
 	@tests/formats/upgrade/libraries.py
 	@tests/formats/upgrade/full_disks.py
 	@tests/formats/upgrade/anonymous_clients.py
+	@tests/formats/upgrade/workloads.py
 
 # old-tests: before a release: the last release's tests of its commands and libraries, on this build
 old-tests:

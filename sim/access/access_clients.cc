@@ -65,7 +65,10 @@ Caller AccessClients::draw_caller(const std::string& user) {
   const std::vector<Caller>& tokens = tokens_by_user_[user];
   const uint64_t percent = random_.below(100);
   if (percent < 2) return {};
-  if (percent < 5) return {.credentials = {.certificate = random_.coin() ? user : "root", .is_member = true}};
+  if (percent < 5) {
+    return {.credentials = {
+                .certificate = random_.coin() ? user : "root", .is_member = percent == 2, .is_forwarded = percent > 2}};
+  }
   if (percent < 8) return {.credentials = {.certificate = "root"}};
   if (percent < 40 || tokens.empty()) return {.credentials = {.certificate = user}};
   Caller caller = percent < 45 ? tokens[random_.below(tokens.size())] : tokens.back();
@@ -78,6 +81,7 @@ Caller AccessClients::draw_caller(const std::string& user) {
   caller.credentials.uses_bearer_header = random_.chance(1, 4);
   // A token, valid or not, takes precedence over a certificate.
   if (random_.chance(1, 4)) caller.credentials.certificate = "root";
+  caller.credentials.is_forwarded = percent % 2 == 0;
   return caller;
 }
 

@@ -32,8 +32,8 @@ const AccessRules::User* AccessRules::find(const std::string& name) const {
 }
 
 const AccessRules::User* AccessRules::user_of(const Caller& caller) const {
-  if (caller.credentials.token.empty())
-    return caller.credentials.is_member ? nullptr : find(caller.credentials.certificate);
+  if (const Credentials& shown = caller.credentials; shown.token.empty())
+    return shown.is_member || shown.is_forwarded ? nullptr : find(shown.certificate);
   const User* user = find(caller.token_user);
   return user != nullptr && user->generation == caller.token_generation ? user : nullptr;
 }
@@ -65,6 +65,7 @@ std::string describe(const Caller& caller) {
   if (!caller.token_user.empty()) return fmt::format("a token of {}#{}", caller.token_user, caller.token_generation);
   if (!caller.credentials.token.empty()) return "a forged token";
   if (caller.credentials.certificate.empty()) return "no credentials";
+  if (caller.credentials.is_forwarded) return "a proxy's certificate of " + caller.credentials.certificate;
   return fmt::format("a {}certificate of {}", caller.credentials.is_member ? "member's " : "",
                      caller.credentials.certificate);
 }

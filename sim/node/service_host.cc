@@ -36,7 +36,11 @@ class ServiceHost::SimulatedCall final : public net::ServerCall {
   std::string client() const override { return call_->address; }
   net::ClientIdentity identity() const override {
     const Credentials& shown = call_->credentials;
-    return {.is_local = shown.is_local, .certificate_name = shown.certificate, .is_member = shown.is_member};
+    return {.is_local = shown.is_local,
+            .certificate = shown.certificate.empty() ? net::CertificateKind::kNone : net::CertificateKind::kClient,
+            .certificate_name = shown.certificate,
+            .is_member = shown.is_member,
+            .is_forwarded = shown.is_forwarded};
   }
   void send(std::string message) override {
     host_.world_.digest().add_bytes(message);

@@ -28,6 +28,7 @@ struct Credentials {
   bool uses_bearer_header = false;  // the token travels in `authorization` instead of `token`
   std::string certificate;          // the common name of the client certificate
   bool is_member = false;           // the certificate is a server's
+  bool is_forwarded = false;        // the certificate is that of a proxy, which has passed the call on
   bool is_local = false;            // the call comes through the local socket
 };
 

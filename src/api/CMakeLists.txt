@@ -4,7 +4,7 @@ find_package(nlohmann_json 3.11 REQUIRED)
 conclave_library(conclave_api
   SOURCES gate/audit.cc auth/auth.cc auth/auth_change.cc gate/gate.cc call/logins.cc gate/needs.cc auth/rules_change_call.cc
     call/token_keys.cc gate/verified_tokens.cc call/call.cc call/call_accounting.cc
-    gate/reserved.cc call/context.cc call/jobs.cc admission/memory_pressure.cc call/replica_requests.cc call/role_tracker.cc common/status.cc
+    gate/reserved.cc gate/connection_rights.cc call/context.cc call/jobs.cc admission/memory_pressure.cc call/replica_requests.cc call/role_tracker.cc common/status.cc
     call/stream_call.cc call/stream_pump.cc call/timers.cc
     cluster/alarm_keeper.cc admission/alarms.cc cluster/cluster.cc common/cluster_status.cc admission/growth.cc cluster/members.cc
     etcd/claims.cc etcd/election.cc etcd/kv.cc etcd/lease.cc

@@ -69,6 +69,8 @@ class Protocol {
   [[nodiscard]] virtual uint64_t team() const = 0;
   // Finishes the requests in flight and refuses new ones.
   virtual void drain() = 0;
+  // Like drain(), but an idle connection may stay open until its client can be told not to use it again.
+  virtual void drain_gently() { drain(); }
   // Refuses new requests and ends after the pending output. HTTP/2 also sends a GOAWAY frame.
   virtual void send_goaway() = 0;
   // Cancels all calls because the connection has closed. No other function may be called afterwards.

@@ -99,25 +99,28 @@ class Connection final : public TcpEvents, public ProtocolHost {
 
  private:
   void count_certificate();
+  void on_certificate_ended();
   void detect_protocol();
   bool send_output();
 
   TcpServer& server_;
   std::unique_ptr<TcpSocket> socket_;
-  std::string certificate_name_;
-  ClientIdentity identity_;             // refers to certificate_name_
+  CertificateNames certificate_names_;
+  ClientIdentity identity_;             // refers to certificate_names_
   std::unique_ptr<Protocol> protocol_;  // null until the protocol is detected
   std::string first_bytes_;
   std::string unsent_output_;  // output that the kernel has not accepted yet
   Instant idle_deadline_;
   TimerId timer_ = 0;
   Instant timer_at_ = kNever;
+  TimerId certificate_timer_ = 0;
   bool has_input_since_flush_ = false;  // Bytes have arrived since the last flush().
   bool is_certificate_counted_ = false;
   bool is_http2_ = false;
   bool lingering_ = false;
   bool closed_ = false;
   bool draining_ = false;
+  bool has_certificate_ended_ = false;
 };
 
 class TcpServer final : public Server {
@@ -339,6 +342,7 @@ Connection::Connection(TcpServer& server, std::unique_ptr<TcpSocket> socket)
 
 Connection::~Connection() {
   server_.loop().cancel(timer_);
+  server_.loop().cancel(certificate_timer_);
   if (protocol_) protocol_->end();
 }
 
@@ -354,15 +358,30 @@ void Connection::count_certificate() {
 }
 
 void Connection::on_connected() {
-  CertificateNames names = socket_->tls()->remote_names();
+  certificate_names_ = socket_->tls()->remote_names();
+  const CertificateNames& names = certificate_names_;
   // A workload's certificate is always about to expire, and its agent renews it.
-  if (!names.is_workload) count_certificate();
+  if (names.kind != CertificateKind::kWorkload) count_certificate();
   server_.record_handshake(*this, true);
-  certificate_name_ = std::move(names.user);
-  identity_.certificate_name = certificate_name_;
   const auto& is_member_name = server_.options().is_member_name;
-  identity_.is_member =
-      names.has_member_uri || (is_member_name && std::ranges::any_of(names.dns_names, is_member_name));
+  identity_ = {
+      .certificate = names.kind,
+      .certificate_name = names.user,
+      .why_no_name = names.why_no_user,
+      .is_member = names.has_member_uri || (is_member_name && std::ranges::any_of(names.dns_names, is_member_name))};
+  if (const std::optional<Duration> left = socket_->tls()->remote_validity_left())
+    certificate_timer_ = server_.loop().call_at(server_.loop().now() + *left, [this] { on_certificate_ended(); });
+}
+
+void Connection::on_certificate_ended() {
+  has_certificate_ended_ = true;
+  if (protocol_) protocol_->drain_gently();
+  Loop& loop = server_.loop();
+  certificate_timer_ = loop.call_at(loop.now() + kDrainTimeout, [this, &loop] {
+    hang_up();
+    // A client that reads nothing would otherwise keep its connection, and its calls with it.
+    certificate_timer_ = loop.call_at(loop.now() + kLingerTimeout, [this] { close(); });
+  });
 }
 
 void Connection::on_bytes(ByteView bytes) {
@@ -398,6 +417,7 @@ void Connection::detect_protocol() {
   }
   const std::string bytes = std::exchange(first_bytes_, {});
   if (draining_) protocol_->drain();
+  if (has_certificate_ended_) protocol_->drain_gently();
   protocol_->on_bytes(bytes);
 }
 
@@ -407,6 +427,7 @@ void Connection::on_closed(CloseReason) {
 
 void Connection::close() {
   if (std::exchange(closed_, true)) return;
+  server_.loop().cancel(std::exchange(certificate_timer_, 0));
   if (handshake_position) {
     server_.report_tls_refusal(socket_->tls()->failure(), client());
     server_.record_handshake(*this, false);

@@ -2,6 +2,8 @@
 // ALPN or from the first bytes. gRPC calls use HTTP/2; plain requests (JSON, /health, /metrics) may use either. The
 // server handles framing only and knows no methods. It runs on the loop's thread, and sends each turn's output at the
 // end of that turn.
+//
+// A connection ends with its client's certificate, in the same way as when the server stops.
 #pragma once
 
 #include <cstdint>
@@ -26,15 +28,30 @@ namespace conclave::net {
 
 class AnswerShare;
 
-// The client's identity, as established by its connection. The string view is valid for the duration of the call.
+// What a request's connection says about its sender. The string views are valid for the duration of the call.
 struct ClientIdentity {
   // The connection came through ServerOptions::socket_path, from root or from the server's own user.
   bool is_local = false;
-  // The common name of the client's verified certificate; empty if it showed none.
+  CertificateKind certificate = CertificateKind::kNone;
+  // The user that the verified certificate names, if any (CertificateNames).
   std::string_view certificate_name;
+  std::string_view why_no_name;
   // True if the certificate is a peer certificate of a cluster member.
   bool is_member = false;
+  // The request says that a proxy has passed it on, so the other fields describe that proxy and not the caller.
+  bool is_forwarded = false;
+
+  [[nodiscard]] ClientIdentity of_request(bool has_forwarding_header) const {
+    ClientIdentity identity = *this;
+    identity.is_forwarded = has_forwarding_header;
+    return identity;
+  }
 };
+
+// `name` must be in lower case. The header counts even if its value is empty.
+[[nodiscard]] inline bool is_forwarding_header(std::string_view name) {
+  return name == "forwarded" || name == "x-forwarded-for";
+}
 
 // The handler's interface to one gRPC call. It is valid until finish() is called or on_cancel() returns.
 class ServerCall {
@@ -172,6 +189,9 @@ class Service {
   // Returns how many bytes of answers the service has memory for (answer_budget.h).
   [[nodiscard]] virtual size_t answer_room() { return SIZE_MAX; }
 };
+
+// The time that a connection's calls get to finish, once the server stops or the client's certificate has expired.
+inline constexpr Duration kDrainTimeout = std::chrono::seconds(2);
 
 // HTTP/2 keep-alive settings, with etcd's defaults.
 struct KeepAlive {

@@ -25,7 +25,8 @@ Result<ClusterId> parse_cluster(std::string_view text) {
 }
 
 Result<AnonymousClients> anonymous_clients_of(const ServerOptions& options) {
-  if (is_loopback(options.client_listen.host) || !options.client_tls.ca.empty()) return AnonymousClients::kNone;
+  if (!options.client_tls.ca.empty()) return AnonymousClients::kNeedCertificate;
+  if (is_loopback(options.client_listen.host)) return AnonymousClients::kLocal;
   // Here --insecure-plaintext may be meant for the peer port, so it opens nothing.
   if (options.client_tls != net::TlsFiles())
     return options.allow_anonymous ? AnonymousClients::kAllowed : AnonymousClients::kRefused;

@@ -12,12 +12,13 @@
 
 namespace conclave::server {
 
-// What becomes of a client without a certificate while access control is disabled. This depends on the port, and never
-// on the client's address, because behind a proxy or a sidecar even strangers come from loopback.
+// What becomes of a client without its own certificate of --client-ca while access control is disabled. This depends on
+// the port, and never on the client's address, because behind a proxy or a sidecar even strangers come from loopback.
 enum class AnonymousClients : uint8_t {
-  kNone,     // none gets here from another machine: the port is on loopback, or requires certificates
-  kAllowed,  // by --allow-anonymous, or by --insecure-plaintext if the port has no TLS
-  kRefused,
+  kLocal,            // served, because the port is on loopback and has no --client-ca
+  kAllowed,          // served, by --allow-anonymous, or by --insecure-plaintext if the port has no TLS
+  kRefused,          // and nobody has such a certificate, because there is no --client-ca
+  kNeedCertificate,  // refused; only workloads and callers behind a proxy get past the handshake without one
 };
 
 struct StartupPlan {
@@ -27,8 +28,12 @@ struct StartupPlan {
   Address peer_listen;
   std::vector<std::string> client_urls;  // the value of --client-advertise; may be empty
   std::optional<ClusterId> cluster;      // the value of --cluster
-  AnonymousClients anonymous_clients = AnonymousClients::kNone;
+  AnonymousClients anonymous_clients = AnonymousClients::kLocal;
   bool is_peer_port_open = false;  // it is beyond loopback and has no TLS
+
+  [[nodiscard]] bool refuses_anonymous() const {
+    return anonymous_clients == AnonymousClients::kRefused || anonymous_clients == AnonymousClients::kNeedCertificate;
+  }
 };
 
 // Fails with kInvalidArgument.

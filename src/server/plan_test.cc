@@ -45,7 +45,7 @@ TEST(PlanTest, InvalidOptionsAreExplained) {
 TEST(PlanTest, OnlyAFlagOpensAClientPortBeyondLoopback) {
   ServerOptions options{.name = "n1"};
   const auto anonymous = [&options] { return make_startup_plan(options).value().anonymous_clients; };
-  EXPECT_EQ(anonymous(), AnonymousClients::kNone);
+  EXPECT_EQ(anonymous(), AnonymousClients::kLocal);
   options.client_listen.host = "0.0.0.0";
   options.allow_anonymous = true;
   EXPECT_FALSE(make_startup_plan(options)) << "it does not allow plaintext";
@@ -57,7 +57,9 @@ TEST(PlanTest, OnlyAFlagOpensAClientPortBeyondLoopback) {
   options.allow_anonymous = true;
   EXPECT_EQ(anonymous(), AnonymousClients::kAllowed);
   options.client_tls.ca = "ca.pem";
-  EXPECT_EQ(anonymous(), AnonymousClients::kNone);
+  EXPECT_EQ(anonymous(), AnonymousClients::kNeedCertificate) << "a forgotten --allow-anonymous opens nothing";
+  options.client_listen.host = "127.0.0.1";
+  EXPECT_EQ(anonymous(), AnonymousClients::kNeedCertificate) << "a proxy on the same machine opens nothing";
 }
 
 TEST(PlanTest, AddressesToListenAt) {

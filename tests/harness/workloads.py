@@ -5,8 +5,12 @@ import time
 
 
 class WorkloadAuthority:
-    def __init__(self, directory, parent=None):
-        """`parent` has the paths of the certificate and the key that sign the root, if it is not its own."""
+    def __init__(self, directory, parent=None, uri="spiffe://corp.example"):
+        """`parent` has the paths of the certificate and the key that sign the root, if it is not its own.
+
+        The certificates of the CAs have the `uri`, unless it is None. It may be changed before rotate_issuer().
+        """
+        self.uri = uri
         self.directory = pathlib.Path(directory)
         self.directory.mkdir(parents=True)
         (self.directory / "index").touch()
@@ -27,7 +31,7 @@ class WorkloadAuthority:
 
     def _make_authority(self, name, *signer):
         self._request(f"{name}.key", f"/O=SPIFFE/serialNumber={name}",
-                      ["keyUsage=critical,keyCertSign,cRLSign", "subjectAltName=URI:spiffe://corp.example"],
+                      ["keyUsage=critical,keyCertSign,cRLSign", *([f"subjectAltName=URI:{self.uri}"] if self.uri else [])],
                       "-x509", "-days", "1", "-out", f"{name}.pem", *signer)
 
     def rotate_issuer(self):

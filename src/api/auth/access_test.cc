@@ -80,6 +80,23 @@ TEST_F(AccessTest, AServerThatLagsRefusesNeitherANewTokenNorANewRight) {
   EXPECT_EQ(call_lagging_follower([&] { revoke("bob", "b"); }, "ann", kLock, "name: 'c/lock'")->outcome(), "OK");
 }
 
+// etcd's Go client gives its watch up after "no leader".
+TEST_F(AccessTest, AWatchWithARightThatItsServerDoesNotKnowYetOutlastsAnElection) {
+  const uint64_t follower = cluster_.follower();
+  enable();
+  cluster_.advance(500ms);
+  cluster_.server(follower).is_partitioned = true;
+  grant("ann", "c");
+  for (int i = 0; i < 300 && cluster_.server(follower).service->role().leader.is_set(); ++i) cluster_.advance(10ms);
+  ASSERT_FALSE(cluster_.server(follower).service->role().leader.is_set());
+  const auto watch = cluster_.open(std::string(kWatch), follower, {{"token", tokens_["ann"]}, {"hasleader", "true"}});
+  watch->send_request(testing::encode_request(kWatch, "create_request { key: 'c/1' }"));
+  cluster_.server(follower).is_partitioned = false;
+  cluster_.advance(2s);
+  EXPECT_EQ(watch->outcome(), "open");
+  EXPECT_EQ(watch->answer<etcdserverpb::WatchResponse>().cancel_reason(), "");
+}
+
 TEST_F(AccessTest, AServerThatLagsClosesASessionAcrossTheEnabling) {
   open_session("", 5);
   EXPECT_EQ(call_lagging_follower([&] { enable(); }, "", kSessionsClose, identity(5))->outcome(), "OK");

@@ -20,6 +20,8 @@ class AuthenticateCall final : public UnaryCall {
   using UnaryCall::UnaryCall;
 
  protected:
+  // etcd's Go client logs in again before it resumes a watch, and gives that watch up if the login gets "no leader".
+  [[nodiscard]] bool outlasts_election() const override { return true; }
   void on_request(ByteView message) override {
     etcdserverpb::AuthenticateRequest request;
     if (!parse(message, request)) return;
@@ -34,6 +36,7 @@ class AuthenticateCall final : public UnaryCall {
   void on_state_readable() override {
     const access::User* const user = rules().user(login_.user);
     if (!rules().enabled()) {
+      note_unchecked_login();
       fail(ErrorId::kAuthNotEnabled);
     } else if (user != nullptr && user->no_password) {
       (void)record_login_result(login_.user, {});

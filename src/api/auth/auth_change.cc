@@ -111,9 +111,9 @@ class TypedAuthChangeCall final : public AuthChangeCall {
     if (!parse(message, request_)) return;
     if (std::is_same_v<Request, pb::AuthDisableRequest> && needs_login()) {
       return fail(keyspace::GrpcCode::kFailedPrecondition,
-                  "without access control this server would refuse all clients, because it listens beyond loopback "
-                  "and they could not log in. First start the servers with --client-ca, or with --allow-anonymous to "
-                  "let everybody read and write");
+                  "without access control this server would refuse all clients like this one, which has no "
+                  "certificate of --client-ca. Give the clients such certificates first, or start the servers with "
+                  "--allow-anonymous instead of --client-ca to let everybody read and write");
     }
     if constexpr (requires { request_.hashedpassword(); }) {
       if (request_.password().empty() && !request_.hashedpassword().empty())

@@ -32,22 +32,22 @@ bool is_etcd_health_check(const Method& method, ByteView message) {
   return message == "\x0a\x06health" && method.path == "/etcdserverpb.KV/Range";
 }
 
+bool is_port_closed_to(Context& context, const net::ServerCall& wire) {
+  return context.options().access.refuses_anonymous && !opens_cluster(wire.identity());
+}
+
 // Health checks pass, and so do the calls by which a client with a password finds out whether it can log in.
 bool must_log_in(Context& context, const net::ServerCall& wire, const Method& method) {
-  return context.options().access.refuses_anonymous && !wire.identity().is_local &&
-         !(method.permission == needs::nothing && method.has(kReadOnly));
+  return is_port_closed_to(context, wire) && (method.permission != needs::nothing || !method.has(kReadOnly));
 }
 
 // Clients would report UNAUTHENTICATED as a wrong password.
 net::GrpcStatus shut_out_status(const net::ServerCall& wire, const Method& method) {
-  constexpr std::string_view kWhy =
-      "this server listens beyond loopback, where a caller needs a login or a certificate, and its cluster has no "
-      "access control. On the server's machine, run `conclave auth init --endpoints unix:DATA_DIRECTORY/admin`. Or "
-      "start the servers with --client-ca, or with --allow-anonymous to let everybody read and write";
+  const std::string_view why = why_shut_out(wire.identity());
   if (method.is_native())
-    return status_of(native_error(keyspace::GrpcCode::kPermissionDenied, reason::kPermissionDenied, kWhy));
+    return status_of(native_error(keyspace::GrpcCode::kPermissionDenied, reason::kPermissionDenied, why));
   net::GrpcStatus status = status_of(ErrorId::kPermissionDenied);
-  status.message.append(": ").append(kWhy);
+  status.message.append(": ").append(why);
   return net::as_etcd_error(wire, std::move(status));
 }
 
@@ -236,6 +236,7 @@ Call::Call(Context& context, net::ServerCall& wire, const Method& method)
       hold_(share_, [this] { on_drained(); }) {
   ++context_.metrics().calls_open;
   ++context_.metrics().of(method).started;
+  if (caller_.has_login() && !rules().enabled()) note_unchecked_login();
 }
 
 Call::~Call() {
@@ -309,7 +310,7 @@ void Call::fail(keyspace::ErrorId error) {
 bool Call::is_refused_without_leader() {
   if (context_.role().has_leader()) return false;
   const bool needs_leader = method_.has(kNeedsLeader) || (method_.is_native() && !method_.has(kOnLearners));
-  return requires_leader() || (needs_leader && context_.is_cut_off());
+  return (requires_leader() && !outlasts_election()) || (needs_leader && context_.is_cut_off());
 }
 
 // ---- Answers ----
@@ -457,8 +458,31 @@ void Call::admit(ByteView message, const access::Check& check) {
 
 void Call::deny(const access::Check& check) {
   record_denial(check);
-  if (is_open() && is_shut_out()) return finish(shut_out_status(*server_call_, method_));
-  on_denied(check.error());
+  if (!is_open() || !is_shut_out()) return on_denied(check.error());
+  if (server_call_->identity().is_forwarded) context_.missing_access_control().last_proxy_refused_at = context_.now();
+  finish(shut_out_status(*server_call_, method_));
+}
+
+void Call::note_unchecked_login() {
+  MissingAccessControl& seen = context_.missing_access_control();
+  const Instant now = context_.now();
+  // A client with a token sends it with every call, and asking for its address costs a system call.
+  if (seen.last_unchecked_login_at && now - *seen.last_unchecked_login_at < std::chrono::seconds(1)) return;
+  if (is_port_closed_to(context_, *server_call_)) return;
+  seen.last_unchecked_login_at = now;
+  seen.last_unchecked_login_from = server_call_->client();
+}
+
+// etcd's clients compare the whole text: "user name is empty" makes them log in. A workload that is no user has no
+// such way out, and its operator needs to see the ID.
+std::string Call::cause_of_denial() {
+  if (!is_open() || caller_.has_login() || !rules().enabled()) return {};
+  const net::ClientIdentity identity = server_call_->identity();
+  const bool names_workload =
+      identity.certificate == net::CertificateKind::kWorkload && caller_.kind == Caller::Kind::kCertificate;
+  if (!names_workload && !method_.is_native() && !asks_to_fail_fast(*server_call_)) return {};
+  const std::string why = why_certificate_is_no_user(identity, rules());
+  return why.empty() ? why : ": " + why;
 }
 
 void Call::record_denial(const access::Check& check) {
@@ -473,11 +497,14 @@ void Call::record_denial(const access::Check& check) {
 }
 
 void Call::on_denied(keyspace::ErrorId error) {
-  if (method_.has(kErrorsAreUnknown)) {
-    fail(keyspace::GrpcCode::kUnknown, keyspace::error_text(error));
-  } else {
-    fail_before_handling(error);
-  }
+  const std::string cause = cause_of_denial();
+  if (method_.has(kErrorsAreUnknown))
+    return fail(keyspace::GrpcCode::kUnknown, std::string(keyspace::error_text(error)) + cause);
+  if (cause.empty()) return fail_before_handling(error);
+  net::GrpcStatus status =
+      method_.is_native() ? status_of(native_error(error)) : net::as_etcd_error(*server_call_, status_of(error));
+  status.message += cause;
+  finish(status);
 }
 
 void Call::fail_before_handling(keyspace::ErrorId error) {
@@ -498,7 +525,9 @@ const access::User* Call::record_login_result(const std::string& name, const std
 }
 
 AuditEvent Call::audit_event(const access::Rights* rights, std::string range, std::string_view verdict) {
-  return {.user = rights == nullptr ? "" : rights->name,
+  // Unlike the name in a login, that in a certificate cannot be a mistyped password.
+  const std::string_view unknown = caller_.kind == Caller::Kind::kCertificate ? caller_.name : std::string_view();
+  return {.user = rights == nullptr ? std::string(unknown) : rights->name,
           .address = server_call_->client(),
           .call = method_.path,
           .range = std::move(range),

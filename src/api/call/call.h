@@ -76,6 +76,8 @@ class Call : public net::CallHandler, public Waiter {
   [[nodiscard]] bool requires_leader() { return server_call_->header("hasleader") == "true"; }
   // Returns whether a new request must fail at once because there is no leader.
   [[nodiscard]] bool is_refused_without_leader();
+  // Returns whether the call waits for the end of an election although its client requires a leader.
+  [[nodiscard]] virtual bool outlasts_election() const { return false; }
 
   // ---- Answers ----
   // Returns whether the call may produce more, and reserves what it needs. Otherwise on_drained() follows.
@@ -109,6 +111,10 @@ class Call : public net::CallHandler, public Waiter {
   [[nodiscard]] bool is_shut_out() { return needs_login_ && !rules().enabled(); }
   // Returns whether disabling access control would shut this caller out.
   [[nodiscard]] bool needs_login() const { return needs_login_; }
+  // Tells `doctor` that the caller has sent a login although access control is disabled.
+  void note_unchecked_login();
+  // Returns a text to append to a denial if the caller's certificate gives it no user, or else an empty string.
+  [[nodiscard]] std::string cause_of_denial();
   // Repeats the access check of the saved request against the current state.
   [[nodiscard]] access::Check recheck_access() {
     return saved_request_ ? check_access(*saved_request_) : check_caller();

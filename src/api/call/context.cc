@@ -79,6 +79,7 @@ bool Context::update_access_rules(const keyspace::Effects& effects) {
 }
 
 void Context::notify_if_rules_changed(uint64_t version_before, bool was_enabled) {
+  if (!was_enabled && gate_.rules().enabled()) missing_access_control_ = {};
   const bool shuts_clients_out = options_.access.refuses_anonymous && was_enabled && !gate_.rules().enabled();
   if (gate_.rules().version() == version_before && !shuts_clients_out) return;
   rules_listeners_.notify([](RulesListener& listener) { listener.on_rules_changed(); });

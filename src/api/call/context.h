@@ -28,6 +28,7 @@
 #include "api/common/metrics.h"
 #include "api/common/options.h"
 #include "api/gate/audit.h"
+#include "api/gate/connection_rights.h"
 #include "api/gate/gate.h"
 #include "base/random.h"
 #include "coordination/inspection/ages.h"
@@ -83,6 +84,7 @@ class Context {
   [[nodiscard]] TokenKeys& token_keys() { return *token_keys_; }
   [[nodiscard]] Audit& audit() { return audit_; }
   [[nodiscard]] Listeners<RulesListener>& rules_listeners() { return rules_listeners_; }
+  [[nodiscard]] MissingAccessControl& missing_access_control() { return missing_access_control_; }
   [[nodiscard]] size_t& held_request_bytes() { return held_request_bytes_; }
   // Unpredictable bytes for keys, salts and ids.
   [[nodiscard]] std::string secure_random_bytes(size_t count) const;
@@ -147,6 +149,7 @@ class Context {
   std::unique_ptr<Logins> logins_;
   std::unique_ptr<TokenKeys> token_keys_;
   Listeners<RulesListener> rules_listeners_;
+  MissingAccessControl missing_access_control_;
   Instant recount_watches_at_ = kNever;
   size_t held_request_bytes_ = 0;
   Instant last_turn_at_ = kNever;

@@ -15,14 +15,12 @@ inline constexpr std::string_view kBelowFloorReason =
     "the cluster has not reached the feature level of 0.8. If this lasts, run `conclave setting feature-level raise` "
     "on a server of 0.8, and upgrade or remove the members that are down or older";
 inline constexpr std::string_view kClientsShutOutReason =
-    "this server has just joined, or its cluster is in use without access control. Beyond loopback, a caller needs a "
-    "login or a certificate. If this lasts, set CONCLAVE_ALLOW_ANONYMOUS=true in the environment of every server, or "
-    "run "
-    "`conclave auth init`";
+    "this server has just joined, or its cluster is in use without access control and relies on callers that it "
+    "refuses. If this lasts, the event clients_shut_out in its log names the step to take";
 
 [[nodiscard]] inline bool awaits_access_check(Context& context) {
   const AccessOptions& access = context.options().access;
-  return access.refuses_anonymous && access.is_check_pending && access.is_check_pending();
+  return access.is_check_pending && access.is_check_pending();
 }
 
 // It waits to hear from the other voters or, if it has lost its data, for the leader to admit it anew. An empty server

@@ -33,6 +33,8 @@ class StreamCall : public Call, public RoleListener, public RulesListener, publi
  protected:
   // Called after the access rules changed. The stream is closed if this returns false.
   [[nodiscard]] virtual bool is_still_authorized() { return recheck_access().allows(); }
+  // A server that has just started may not have applied the key of the client's token yet, and asks the leader first.
+  [[nodiscard]] bool outlasts_election() const final { return true; }
   void on_closed() override;
   // Makes the stream end once this server has been without a leader for longer than an election takes, so that its
   // client resumes on another server. Call it in the constructor.

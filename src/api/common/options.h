@@ -33,7 +33,7 @@ using coordination::ForcedAction;
 // One line of the audit trail. It never contains a value, password or token. Its strings come from the client and are
 // not escaped.
 struct AuditEvent {
-  std::string user;       // empty if the caller is not a known user
+  std::string user;       // empty if the caller is no known user, unless its certificate has a name
   std::string address;    // the client's address as HOST:PORT
   std::string_view call;  // the method's path
   std::string range;      // the keys, user, role or member that the call was about; may be empty
@@ -42,9 +42,11 @@ struct AuditEvent {
 };
 
 struct AccessOptions {
-  // While access control is disabled, only the admin socket is served, apart from health checks and attempts to log in.
+  // While access control is disabled, only callers that open the cluster (gate/connection_rights.h) are served, apart
+  // from health checks and attempts to log in.
   bool refuses_anonymous = false;
-  // Whether the other servers may be serving such clients (server/data/upgrade_check.h). They are then sent there.
+  // Whether the other servers may be serving callers that this one refuses (server/data/upgrade_check.h). They
+  // are then sent there.
   std::function<bool()> is_check_pending;
   // Runs `work` (a password hash) on another thread, and then `done` on the event loop unless the service has been
   // destroyed. The service submits one job at a time. If this is null, passwords are hashed on the event loop.

@@ -253,7 +253,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
   }
 
   void handle_request(ByteView message, ErrorId denial) {
-    if (denial != ErrorId::kNone) return stream_->refuse(cancel_reason_of(denial));
+    if (denial != ErrorId::kNone) return stream_->refuse(cancel_reason_of(denial) + cause_of_denial());
     etcdserverpb::WatchRequest request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
       fail(ErrorId::kMalformed);

@@ -25,6 +25,10 @@ struct Caller {
   bool is_operator = false;           // it counts as root for namespaces while access control is disabled
   std::string name;
   std::string secret;
+
+  [[nodiscard]] bool has_login() const {
+    return kind != Kind::kAnonymous && kind != Kind::kCertificate && !is_operator;
+  }
 };
 
 }  // namespace conclave::api

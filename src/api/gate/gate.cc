@@ -4,6 +4,7 @@
 
 #include "api/admission/grant_pause.h"
 #include "api/admission/limiter.h"
+#include "api/gate/connection_rights.h"
 #include "api/gate/reserved.h"
 #include "base/ascii.h"
 #include "base/base64.h"
@@ -81,7 +82,7 @@ bool Gate::on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effect
 
 Caller Gate::identify(const net::ServerCall& wire) const {
   const net::ClientIdentity identity = wire.identity();
-  if (identity.is_local)
+  if (is_on_admin_socket(identity))
     return {.kind = Caller::Kind::kVerifiedUser, .user = access::kAdminSocketUser, .is_operator = true};
   if (!rules_.enabled() && accounts_.has_namespaces() && wire.header("conclave-operator") == "true")
     return {.is_operator = true};
@@ -92,9 +93,8 @@ Caller Gate::identify(const net::ServerCall& wire) const {
     strip_auth_scheme(token, "bearer ");
   }
   if (!token.empty()) return tokens_.caller_of(token);
-  // A cluster member's certificate never identifies a user. Otherwise a server named "root" would get root's rights.
-  if (identity.certificate_name.empty() || identity.is_member) return {};
-  return {.kind = Caller::Kind::kCertificate, .name = std::string(identity.certificate_name)};
+  const std::string_view name = user_of_certificate(identity);
+  return name.empty() ? Caller() : Caller{.kind = Caller::Kind::kCertificate, .name = std::string(name)};
 }
 
 access::Check Gate::check(const keyspace::Keyspace& keyspace, Caller& caller) {

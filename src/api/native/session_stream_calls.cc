@@ -112,6 +112,10 @@ class SessionStreamCall final : public SessionPushCall {
       fail(ErrorId::kLeaderChanged);
       return;
     }
+    if (const std::string& why = response.error().reason();
+        why == reason::kPermissionDenied || why == reason::kUnauthenticated) {
+      response.mutable_error()->mutable_message()->append(cause_of_denial());
+    }
     if (response.has_kept() && unanswered_keep_alives_ > 0) --unanswered_keep_alives_;
     push(response.SerializeAsString());
     if (is_open()) process_queued_requests();

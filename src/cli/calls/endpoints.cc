@@ -51,7 +51,7 @@ Failure access_failure(std::string_view reason, std::string message) {
   return {kPermission, std::move(message),
           reason == client::reason::kUnauthenticated
               ? "Access control is enabled: give --user NAME (or CONCLAVE_USER) and that user's password, or a "
-                "certificate that names a user. That of a workload must have exactly one URI, which is a SPIFFE ID."
+                "certificate that names a user."
               : "`conclave auth why USER ACTION KEY` shows what a user's roles allow. The server logs its refusals "
                 "with the user and the key, as event=audit."};
 }

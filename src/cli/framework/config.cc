@@ -18,7 +18,7 @@ namespace {
 
 constexpr const char* kConfigFlag = "--config";
 // The settings whose flags take a comma-separated list. Any other would take a list's items for one odd value.
-constexpr std::string_view kListKeys[] = {"join", "client_advertise", "allowed_hosts"};
+constexpr std::string_view kListKeys[] = {"join", "client_advertise", "allowed_hosts", "workload_ca"};
 
 std::string name_in_file(const FlagState& flag) {
   std::string name = flag.name.substr(2);

@@ -9,6 +9,8 @@
 #include <mutex>
 #include <thread>
 
+#include <fmt/ranges.h>
+
 #include "cli/framework/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/config.h"
@@ -18,6 +20,7 @@
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "net/http/origin_guard.h"
+#include "net/tls/workload_identity.h"
 #include "server/backup/backup_place.h"
 #include "server/data/data_directory.h"
 #include "server/data/identity.h"
@@ -37,6 +40,7 @@ struct StartOptions {
   server::ServerOptions server;
   std::string client_listen = "127.0.0.1:2379";
   std::string allowed_hosts;
+  std::vector<std::string> workload_cas;
   std::string peer_listen;  // if empty, taken from --join or else loopback
   std::string ops_listen;   // empty disables the port
   std::string console = "auto";
@@ -112,6 +116,8 @@ Result<server::ServerOptions> server_options(const StartOptions& options) {
   }
   RETURN_IF_ERROR(server::parse_client_urls(server.client_advertise));
   ASSIGN_OR_RETURN(server.allowed_hosts, net::parse_hosts(options.allowed_hosts));
+  ASSIGN_OR_RETURN(server.client_tls.workload_cas,
+                   net::parse_workload_cas(fmt::format("{}", fmt::join(options.workload_cas, ","))));
   RETURN_IF_ERROR(server::parse_join(server.join));
   RETURN_IF_ERROR(server::check_zone_name(server.zone));
   ASSIGN_OR_RETURN(server.backups, backup_options(options));
@@ -322,8 +328,9 @@ void add_options(const Command& verb, StartOptions& options) {
        "the certificate chain for TLS with clients, as PEM; changed TLS files are read again", "FILE");
   text("--client-key", server.client_tls.key, "the private key for --client-cert", "FILE");
   text("--client-ca", server.client_tls.ca, "require client certificates from this CA", "FILE");
-  text("--workload-ca", server.client_tls.workload_ca,
-       "also accept client certificates from this CA; their user is their SPIFFE ID, never their common name", "FILE");
+  verb.add_repeated("--workload-ca", "[DOMAIN=]FILE,...", options.workload_cas,
+                    "also accept client certificates from this CA, for that trust domain; they only name a user, by "
+                    "their SPIFFE ID");
   text("--peer-cert", server.peer_tls.certificate,
        "the certificate for mutual TLS between servers; it must name this member (conclave cert issue --peer)", "FILE");
   text("--peer-key", server.peer_tls.key, "the private key for --peer-cert", "FILE");

@@ -76,7 +76,7 @@ class Http1Server final : public Protocol, private HttpResponder {
   [[nodiscard]] size_t queued_bytes() const override { return output_.size(); }
   [[nodiscard]] AnswerShare* answer_share() const override { return &answers_; }
   [[nodiscard]] std::string client() const override { return host_.client(); }
-  [[nodiscard]] ClientIdentity identity() const override { return host_.identity(); }
+  [[nodiscard]] ClientIdentity identity() const override { return host_.identity().of_request(is_forwarded_); }
   [[nodiscard]] Instant timeout_at() const override { return timeout_at_; }
   [[nodiscard]] uint64_t team() const override { return answers_.namespace_id(); }
   [[nodiscard]] Activity activity() const override {
@@ -89,6 +89,9 @@ class Http1Server final : public Protocol, private HttpResponder {
     if (!is_responding_) finished_ = true;
     host_.request_flush();
   }
+  // A write that crosses the close of an idle connection has an unknown outcome. A busy client avoids that if it learns
+  // of the end from its next response.
+  void drain_gently() override { draining_ = true; }
   void end() override {
     finished_ = true;
     exchange_.cancel();
@@ -137,6 +140,8 @@ class Http1Server final : public Protocol, private HttpResponder {
     keep_alive_ = asked.keep_alive;
     is_head_request_ = asked.request.method == "HEAD";
     is_http_1_1_ = asked.is_http_1_1;
+    is_forwarded_ =
+        std::ranges::any_of(asked.request.fields, [](const auto& field) { return is_forwarding_header(field.first); });
     if (const std::optional<HttpResponse> refused = guard_.refusal(asked.request)) return answer(*refused);
     exchange_.begin(service_, asked.request, *this);
   }
@@ -248,6 +253,7 @@ class Http1Server final : public Protocol, private HttpResponder {
   bool keep_alive_ = false;
   bool is_head_request_ = false;
   bool is_http_1_1_ = false;
+  bool is_forwarded_ = false;
   bool above_drain_threshold_ =
       false;  // queued bytes were above kHttpDrainThresholdBytes since on_drained() was called
   bool draining_ = false;

@@ -41,6 +41,7 @@ bool RequestHead::take(std::string_view name, std::string_view value) {
   if (name == "content-type") is_grpc_ = is_grpc_type(value);
   if (name == ":method") is_post_ = value == "POST";
   is_from_browser_ = is_from_browser_ || OriginGuard::is_from_browser(name);
+  is_forwarded_ = is_forwarded_ || is_forwarding_header(name);
   if (is_too_large()) return true;
   if (fields_.empty()) fields_.reserve(kInitialCapacity);
   const FieldSizes sizes{.name = static_cast<uint16_t>(name.size()), .value = static_cast<uint16_t>(value.size())};

@@ -27,6 +27,7 @@ class RequestHead {
   [[nodiscard]] bool is_grpc() const { return is_grpc_ && is_post_; }
   // Returns whether a browser sent the request (origin_guard.h).
   [[nodiscard]] bool is_from_browser() const { return is_from_browser_; }
+  [[nodiscard]] bool is_forwarded() const { return is_forwarded_; }
   [[nodiscard]] HttpRequest to_http_request() const;
 
  private:
@@ -42,6 +43,7 @@ class RequestHead {
   bool is_post_ = false;
   bool is_grpc_ = false;
   bool is_from_browser_ = false;
+  bool is_forwarded_ = false;
 };
 
 }  // namespace conclave::net

@@ -41,7 +41,9 @@ class GrpcCall final : public Http2Stream, public ServerCall {
   void finish(const GrpcStatus& status) override;
   [[nodiscard]] size_t queued_bytes() const override { return out_.size(); }
   [[nodiscard]] std::string client() const override { return connection_.client(); }
-  [[nodiscard]] ClientIdentity identity() const override { return connection_.identity(); }
+  [[nodiscard]] ClientIdentity identity() const override {
+    return connection_.identity().of_request(head_.is_forwarded());
+  }
 
   // ---- Http2Stream ----
   void begin() override;

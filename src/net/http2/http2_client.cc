@@ -20,6 +20,7 @@
 #include "net/slow_link.h"
 #include "net/tcp/address.h"
 #include "net/tcp/tcp.h"
+#include "net/tls/renewable_tls.h"
 #include "net/tls/tls_socket.h"
 
 namespace conclave::net {
@@ -220,6 +221,7 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   std::string cluster_;
   nghttp2_session* session_ = nullptr;
   std::unique_ptr<TcpSocket> socket_;
+  std::shared_ptr<const TlsContext> tls_;  // null for plaintext
   Stream* streams_ = nullptr;
   size_t call_count_ = 0;
   size_t streaming_count_ = 0;
@@ -545,6 +547,7 @@ Session::~Session() {
 }
 
 void Session::connect(const std::string& host, uint16_t port, const std::shared_ptr<const TlsContext>& tls) {
+  tls_ = tls;
   socket_ = tls ? connect_tls(loop_, *this, host, port, tls, host) : TcpSocket::connect(loop_, *this, host, port);
   // The timeout runs until the server's SETTINGS arrive, in case the peer accepts but never responds.
   connect_timer_ = loop_.call_at(loop_.now() + kConnectTimeout, [at = weak_from_this()] {
@@ -780,8 +783,12 @@ void Session::flush() {
 
 void Session::fail_connection(std::string_view message, std::string_view reason) {
   if (std::exchange(dead_, true)) return;
-  const GrpcStatus status{
-      .code = grpc_code::kUnavailable, .message = std::string(message), .reason = std::string(reason)};
+  GrpcStatus status{.code = grpc_code::kUnavailable, .message = std::string(message), .reason = std::string(reason)};
+  // With TLS 1.3 the server refuses a certificate after the client's handshake, and its alert may be lost to a reset.
+  if (const auto missed = tls_ && !has_received_settings_ ? missed_renewal_of(*tls_) : std::nullopt;
+      missed && missed->has_expired) {
+    status.message += "; " + missed->text;
+  }
   const std::shared_ptr<Session> alive = shared_from_this();
   socket_->close();
   loop_.cancel(std::exchange(connect_timer_, 0));

@@ -30,7 +30,8 @@ class Http2Request final : public Http2Stream, private HttpResponder {
         request_(head.to_http_request()),
         refusal_(early_refusal(head, request_, connection.guard())),
         head_bytes_(std::min(head.bytes(), kHeaderListBytesMax)),
-        is_head_request_(request_.method == "HEAD") {
+        is_head_request_(request_.method == "HEAD"),
+        is_forwarded_(head.is_forwarded()) {
     if (const std::string_view length = head.header("content-length"); !length.empty()) parse_content_length(length);
     expects_continue_ = head.header("expect") == "100-continue";
     rejects_before_body_ = expects_continue_ || head.is_grpc();
@@ -115,7 +116,7 @@ class Http2Request final : public Http2Stream, private HttpResponder {
   [[nodiscard]] AnswerShare* answer_share() const override { return &connection_.answers(); }
   [[nodiscard]] size_t queued_bytes() const override { return out_.size(); }
   [[nodiscard]] std::string client() const override { return connection_.client(); }
-  [[nodiscard]] ClientIdentity identity() const override { return connection_.identity(); }
+  [[nodiscard]] ClientIdentity identity() const override { return connection_.identity().of_request(is_forwarded_); }
 
   void end() {
     finished_ = true;
@@ -182,6 +183,7 @@ class Http2Request final : public Http2Stream, private HttpResponder {
   TimerId timer_ = 0;  // runs until the request is complete
   HttpExchange exchange_;
   const bool is_head_request_;
+  const bool is_forwarded_;
   bool expects_continue_ = false;  // The client waits for "100 Continue" before it sends the body.
   bool rejects_before_body_ = false;
   bool has_body_ = false;

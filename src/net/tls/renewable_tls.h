@@ -4,6 +4,7 @@
 
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -16,6 +17,13 @@ namespace conclave::net {
 // is a pipe or the like, which cannot be read twice.
 [[nodiscard]] Result<std::string> version_of_files(const TlsFiles& files);
 
+struct MissedRenewal {
+  std::string text;
+  bool has_expired = false;
+};
+// Returns nothing until a client's certificate has used nine tenths of its life. Agents renew theirs by four fifths.
+[[nodiscard]] std::optional<MissedRenewal> missed_renewal_of(const TlsContext& context);
+
 class RenewableTls {
  public:
   // Fails as TlsContext::load() does. Without a key file, the key must be in the certificate's file.
@@ -23,6 +31,8 @@ class RenewableTls {
 
   // The files are not renewed at one instant. While they cannot be read or do not match, the last good ones are used.
   [[nodiscard]] std::shared_ptr<const TlsContext> current();
+  // Returns what current() has returned last, without looking at the files.
+  [[nodiscard]] std::shared_ptr<const TlsContext> last_read();
 
  private:
   RenewableTls(TlsFiles files, std::vector<std::string> protocols);

@@ -50,8 +50,8 @@ Status check_file(std::string_view what, const std::string& path, std::string_vi
 }
 constexpr std::string_view kIssueCommand = "conclave cert issue";
 
-Status check_key_file(const std::string& path) {
-  RETURN_IF_ERROR(check_file("key", path, kIssueCommand));
+// A client's key is not checked, because agents such as Istio's write it for all users of the pod to read.
+Status check_server_key_is_private(const std::string& path) {
   struct stat found{};
   if (::stat(path.c_str(), &found) != 0) {
     return fail(ErrorCode::kInvalidArgument, "key {}: {}", path, std::generic_category().message(errno));
@@ -65,9 +65,10 @@ Status check_key_file(const std::string& path) {
   return {};
 }
 
-Status use_certificate(ssl_ctx_st* native, const TlsFiles& files) {
+Status use_certificate(ssl_ctx_st* native, TlsRole role, const TlsFiles& files) {
   RETURN_IF_ERROR(check_file("certificate", files.certificate, kIssueCommand));
-  RETURN_IF_ERROR(check_key_file(files.key));
+  RETURN_IF_ERROR(check_file("key", files.key, kIssueCommand));
+  if (role != TlsRole::kClient) RETURN_IF_ERROR(check_server_key_is_private(files.key));
   ERR_clear_error();
   if (SSL_CTX_use_certificate_chain_file(native, files.certificate.c_str()) != 1) {
     return fail(ErrorCode::kInvalidArgument, "certificate {}: {}", files.certificate, take_openssl_error());
@@ -98,6 +99,18 @@ Status use_ca(ssl_ctx_st* native, const std::string& path) {
   return {};
 }
 
+// Returns the seconds since 1970, or zero.
+int64_t seconds_of(const ASN1_TIME* time) {
+  std::tm parts{};
+  return ASN1_TIME_to_tm(time, &parts) == 1 ? ::timegm(&parts) : 0;
+}
+
+CertificateExpiry expiry_of(const X509* certificate, const std::string& path) {
+  return {.file = path,
+          .ends = seconds_of(X509_get0_notAfter(certificate)),
+          .begins = seconds_of(X509_get0_notBefore(certificate))};
+}
+
 // Returns the earliest expiry in a file that OpenSSL has already loaded successfully.
 CertificateExpiry earliest_expiry_in(const std::string& path) {
   CertificateExpiry first{.file = path, .ends = std::numeric_limits<int64_t>::max()};
@@ -105,13 +118,9 @@ CertificateExpiry earliest_expiry_in(const std::string& path) {
   while (file) {
     const std::unique_ptr<X509, decltype(&X509_free)> certificate(
         PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr), X509_free);
-    std::tm end{};
-    if (!certificate || ASN1_TIME_to_tm(X509_get0_notAfter(certificate.get()), &end) != 1) break;
-    const int64_t ends = ::timegm(&end);
-    if (ends >= first.ends) continue;
-    first.ends = ends;
-    std::tm begin{};
-    first.begins = ASN1_TIME_to_tm(X509_get0_notBefore(certificate.get()), &begin) == 1 ? ::timegm(&begin) : 0;
+    if (!certificate) break;
+    if (CertificateExpiry each = expiry_of(certificate.get(), path); each.ends != 0 && each.ends < first.ends)
+      first = std::move(each);
   }
   ERR_clear_error();
   return first;
@@ -223,14 +232,15 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::load(TlsRole role, const T
   if (SSL_CTX_set_cipher_list(native, kTls12Ciphers) != 1) {
     return fail(ErrorCode::kInvalidArgument, "this OpenSSL has none of our ciphers");
   }
-  if (!files.certificate.empty()) RETURN_IF_ERROR(use_certificate(native, files));
-  for (const std::string* file : {&files.ca, &files.workload_ca}) {
-    if (!file->empty()) RETURN_IF_ERROR(use_ca(native, *file));
+  if (!files.certificate.empty()) {
+    RETURN_IF_ERROR(use_certificate(native, role, files));
+    context->own_expiry_ = expiry_of(SSL_CTX_get0_certificate(native), files.certificate);
   }
+  if (!files.ca.empty()) RETURN_IF_ERROR(use_ca(native, files.ca));
+  for (const WorkloadCa& each : files.workload_cas) RETURN_IF_ERROR(use_ca(native, each.file));
   if (files.ca.empty() && role == TlsRole::kClient) SSL_CTX_set_default_verify_paths(native);
-  if (!files.workload_ca.empty()) {
-    context->client_cas_ = load_trust_anchors(files.ca);
-    context->workload_cas_ = load_trust_anchors(files.workload_ca);
+  if (!files.workload_cas.empty()) {
+    context->workload_trust_ = std::make_shared<const WorkloadTrust>(files);
   } else if (!files.ca.empty() && role != TlsRole::kClient) {
     // A client may withhold a certificate whose issuer is not listed, and SPIRE's issuers are intermediates of a day.
     SSL_CTX_set_client_CA_list(native, SSL_load_client_CA_file(files.ca.c_str()));
@@ -243,7 +253,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::load(TlsRole role, const T
   }
   const bool verifies = role != TlsRole::kServer || !files.ca.empty();
   // A workload CA alone must not lock out those who have a password.
-  const int otherwise = files.workload_ca.empty() ? SSL_VERIFY_NONE : SSL_VERIFY_PEER;
+  const int otherwise = files.workload_cas.empty() ? SSL_VERIFY_NONE : SSL_VERIFY_PEER;
   SSL_CTX_set_verify(native, verifies ? SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT : otherwise, nullptr);
   if (!context->protocols_.empty()) {
     SSL_CTX_set_alpn_protos(native, bytes_of(context->protocols_), static_cast<unsigned>(context->protocols_.size()));
@@ -350,10 +360,6 @@ std::unique_ptr<TlsSession> TlsSession::accept(std::shared_ptr<const TlsContext>
 int TlsSession::note_certificate(int is_valid, X509_STORE_CTX* check) {
   const bool is_signed = is_valid == 1 || X509_STORE_CTX_get_error(check) == X509_V_ERR_CERT_HAS_EXPIRED;
   if (!is_signed || X509_STORE_CTX_get_error_depth(check) != 0) return is_valid;
-  const auto seconds_of = [](const ASN1_TIME* time) -> int64_t {
-    std::tm parts{};
-    return ASN1_TIME_to_tm(time, &parts) == 1 ? ::timegm(&parts) : 0;
-  };
   const auto* const native = static_cast<SSL*>(X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx()));
   const X509* const certificate = X509_STORE_CTX_get_current_cert(check);
   static_cast<TlsSession*>(BIO_get_data(SSL_get_rbio(native)))->remote_certificate_ = {
@@ -477,11 +483,27 @@ bool TlsSession::identifies_member(std::string_view name) const {
 CertificateNames TlsSession::remote_names() const {
   const X509* const certificate = SSL_get0_peer_certificate(native_);
   if (certificate == nullptr || SSL_get_verify_result(native_) != X509_V_OK) return {};
-  if (context_->workload_cas_ && is_workload(*native_, *context_->client_cas_, *context_->workload_cas_))
-    return {.user = spiffe_id_of(*native_), .is_workload = true};
+  if (const WorkloadTrust* const trust = context_->workload_trust()) {
+    if (std::optional<CertificateNames> of_workload = trust->names_of_workload(*native_))
+      return *std::move(of_workload);
+  }
   AlternativeNames names = alternative_names_of(certificate);
-  return {
-      .user = common_name_of(certificate), .dns_names = std::move(names.dns), .has_member_uri = !names.members.empty()};
+  return {.kind = CertificateKind::kClient,
+          .user = common_name_of(certificate),
+          .dns_names = std::move(names.dns),
+          .has_member_uri = !names.members.empty()};
+}
+
+std::optional<Duration> TlsSession::remote_validity_left() const {
+  const STACK_OF(X509)* const chain = SSL_get0_verified_chain(native_);
+  if (SSL_get0_peer_certificate(native_) == nullptr || chain == nullptr) return std::nullopt;
+  // A certificate without an end has the year 9999, which is beyond the range of a Duration.
+  constexpr std::chrono::seconds kLeftMax = std::chrono::years(100);
+  const int64_t now = std::time(nullptr);
+  std::chrono::seconds left = kLeftMax;
+  for (int i = 0; i < sk_X509_num(chain); ++i)
+    left = std::min(left, std::chrono::seconds(seconds_of(X509_get0_notAfter(sk_X509_value(chain, i))) - now));
+  return left;
 }
 
 }  // namespace conclave::net

@@ -15,23 +15,32 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/time.h"
 
 struct ssl_ctx_st;
 struct ssl_st;
 struct x509_store_ctx_st;
-struct x509_store_st;
 
 namespace conclave::net {
+
+class WorkloadTrust;
 
 // A peer certificate names its member with this URI prefix followed by the member's exact name.
 inline constexpr std::string_view kMemberUriPrefix = "conclave://member/";
 
+// A file of CAs whose certificates name their user by a SPIFFE ID (workload_identity.h).
+struct WorkloadCa {
+  std::string file;
+  std::string trust_domain{};  // if set, the file's CAs vouch for no other
+  friend bool operator==(const WorkloadCa&, const WorkloadCa&) = default;
+};
+
 // The paths of PEM files. Each may be empty.
 struct TlsFiles {
-  std::string certificate;  // includes the intermediate certificates, but not the CA
-  std::string key;          // must not be world-readable
-  std::string ca;           // the trusted CAs
-  std::string workload_ca{};  // for a server: further CAs, whose certificates name their user by a SPIFFE ID
+  std::string certificate;                 // includes the intermediate certificates, but not the CA
+  std::string key;                         // a server's must not be world-readable
+  std::string ca;                          // the trusted CAs
+  std::vector<WorkloadCa> workload_cas{};  // only for a server
   friend bool operator==(const TlsFiles&, const TlsFiles&) = default;
 };
 
@@ -73,24 +82,35 @@ class TlsContext {
   [[nodiscard]] bool is_own_certificate_for_servers() const;
   // Returns why a peer with the same CA file would refuse this context's own certificate now, at either end of a link.
   [[nodiscard]] std::optional<std::string> why_own_ca_rejects() const;
+  // Returns the dates of this context's own certificate, without its intermediate CAs. `ends` is zero if it has none.
+  [[nodiscard]] const CertificateExpiry& own_expiry() const { return own_expiry_; }
+  // Returns null if there is no CA for workloads.
+  [[nodiscard]] const WorkloadTrust* workload_trust() const { return workload_trust_.get(); }
 
  private:
   friend class TlsSession;
   TlsContext() = default;
 
   ssl_ctx_st* native_ = nullptr;
-  // With a workload CA, these tell which of the two has issued a certificate.
-  std::shared_ptr<x509_store_st> client_cas_;
-  std::shared_ptr<x509_store_st> workload_cas_;
+  std::shared_ptr<const WorkloadTrust> workload_trust_;
+  CertificateExpiry own_expiry_;
   std::string protocols_;  // in ALPN wire format, each name prefixed by its length
   std::vector<CertificateExpiry> expiries_;
 };
 
+enum class CertificateKind : uint8_t {
+  kNone,
+  kClient,    // from TlsFiles::ca
+  kWorkload,  // from TlsFiles::workload_cas
+};
+
 // The names in the peer's verified certificate. All are empty if it presented none.
 struct CertificateNames {
-  // The common name in UTF-8, and the last one if there are several, as etcd takes it. For a workload, its SPIFFE ID.
+  CertificateKind kind = CertificateKind::kNone;
+  // The common name in UTF-8, and the last one if there are several, as etcd takes it. A workload has its SPIFFE ID
+  // here, and no other names.
   std::string user;
-  bool is_workload = false;  // it then has no other names
+  std::string why_no_user;  // set if a workload's certificate names none
   std::vector<std::string> dns_names;
   bool has_member_uri = false;
 };
@@ -140,6 +160,8 @@ class TlsSession {
   // certificate has no such URI, an identical DNS name also counts.
   [[nodiscard]] bool identifies_member(std::string_view name) const;
   [[nodiscard]] CertificateNames remote_names() const;
+  // Returns the time until the first certificate of the peer's verified chain expires, or nothing if it presented none.
+  [[nodiscard]] std::optional<Duration> remote_validity_left() const;
   // Only an accepted session knows it. It proves no identity, because the handshake may have failed.
   [[nodiscard]] const RemoteCertificate& remote_certificate() const { return remote_certificate_; }
 

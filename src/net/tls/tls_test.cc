@@ -7,6 +7,8 @@
 #include <openssl/opensslv.h>
 
 #include "net/testing/test_certificates.h"
+#include "net/tls/renewable_tls.h"
+#include "net/tls/workload_identity.h"
 
 namespace conclave::net {
 namespace {
@@ -234,6 +236,29 @@ TEST_F(TlsTest, BadFilesAreRefusedWithAReason) {
   EXPECT_NE(refusal(TlsRole::kPeer, {.certificate = good.certificate, .key = good.key}), "");
   ASSERT_EQ(::chmod(good.key.c_str(), 0644), 0);
   EXPECT_NE(refusal(TlsRole::kServer, good).find("everybody"), std::string::npos);
+  EXPECT_TRUE(TlsContext::load(TlsRole::kClient, good, {}).has_value()) << "Istio writes a workload's key like that";
+}
+
+TEST_F(TlsTest, ARenewalIsOverdueInTheLastTenthOfACertificatesLife) {
+  // Each of these has been valid for an hour.
+  const auto missed = [this](int64_t seconds_left) {
+    return missed_renewal_of(
+        *load_tls(TlsRole::kClient, authority.issue(CertificateUse::kClient, "a", {}, seconds_left)));
+  };
+  EXPECT_FALSE(missed(900));
+  EXPECT_TRUE(missed(300).value_or(MissedRenewal()).text.contains(" expires at "));
+  EXPECT_TRUE(missed(-1).value_or(MissedRenewal()).has_expired);
+  EXPECT_FALSE(missed_renewal_of(*load_tls(TlsRole::kClient, {.ca = authority.ca()})));
+}
+
+TEST(WorkloadCas, EachFileMayHaveATrustDomain) {
+  const std::vector<WorkloadCa> expected = {{.file = "a.pem"},
+                                            {.file = "b.pem", .trust_domain = "corp.example"},
+                                            {.file = "/x=y/c.pem"},
+                                            {.file = "/d=e.pem", .trust_domain = "partner"}};
+  EXPECT_EQ(parse_workload_cas("a.pem, corp.example = b.pem,/x=y/c.pem,spiffe://partner=/d=e.pem,"), expected);
+  for (const char* bad : {"=a.pem", "corp.example=", "Corp.Example=a.pem", "spiffe://corp.example/ns=a.pem"})
+    EXPECT_FALSE(parse_workload_cas(bad).has_value()) << bad;
 }
 
 TEST_F(TlsTest, OnlyAnAuthorityIssues) {

@@ -1,8 +1,9 @@
 #include "server/data/upgrade_check.h"
 
-#include <string_view>
+#include <optional>
 
 #include "access/rules.h"
+#include "api/gate/connection_rights.h"
 #include "server/data/catch_up_mark.h"
 #include "server/data/formation_files.h"
 
@@ -10,9 +11,12 @@ namespace conclave::server {
 namespace {
 
 constexpr std::string_view kAccessCheckedFile = "access-checked";
+constexpr std::string_view kWorkloadsCheckedFile = "workloads-checked";
+// From this level on, no member serves a workload without access control.
+constexpr uint64_t kWorkloadsRefusedLevel = 14;
 
 // The commit index on disk may lag, so all entries count.
-bool ends_with_access_control(const node::RecoveredReplica& replica) {
+access::Rules rules_at_end_of(const node::RecoveredReplica& replica) {
   keyspace::Keyspace& keyspace = *replica.keyspace;
   for (const Entry& entry : replica.recovered.entries) {
     if (entry.index <= keyspace.applied()) continue;
@@ -26,55 +30,95 @@ bool ends_with_access_control(const node::RecoveredReplica& replica) {
   }
   access::Rules rules;
   rules.load(keyspace.tables());
-  return rules.enabled();
+  return rules;
 }
 
-bool has_served_anonymous_clients(env::Disk& disk) {
-  if (disk.open(kAccessCheckedFile, {}) || has_catch_up_mark(disk)) return false;
+// Returns nothing if the directory does not show a cluster that has served clients.
+std::optional<access::Rules> rules_in(env::Disk& disk) {
+  if (has_catch_up_mark(disk)) return std::nullopt;
   const Result<Identity> identity = read_identity(disk);
-  if (!identity) return false;
+  if (!identity) return std::nullopt;
   // Locking creates a file, so it waits until the directory is known to be a server's.
   const auto lock = disk.lock();
-  if (!lock) return false;
+  if (!lock) return std::nullopt;
   const Origin::Kind origin = read_origin(disk).value_or(Origin()).kind;
   // A restored cluster has served nobody yet, and must run so that `auth init` can reach it.
-  if (origin != Origin::Kind::kNone && origin != Origin::Kind::kFoundedAlone) return false;
+  if (origin != Origin::Kind::kNone && origin != Origin::Kind::kFoundedAlone) return std::nullopt;
   const Result<node::Storage::Inspection> seen = node::Storage::inspect(disk, identity->cluster);
-  return seen && seen->replica && !ends_with_access_control(*seen->replica);
+  if (!seen || !seen->replica) return std::nullopt;
+  return rules_at_end_of(*seen->replica);
 }
 
-}  // namespace
-
-Status check_no_clients_are_shut_out(const std::string& path) {
-  const auto disk = env::PosixDisk::open_directory(path);
-  if (!disk || !has_served_anonymous_clients(**disk)) return {};
-  return fail(ErrorCode::kInvalidArgument,
-              "this server would turn its cluster's clients away: the data in {} is from an earlier release and has no "
-              "access control, and beyond loopback a caller needs a login or a certificate. The data is unchanged. To "
-              "go on serving everybody, set CONCLAVE_ALLOW_ANONYMOUS=true in the environment of every server, which "
-              "earlier releases ignore. Remove it after `conclave auth init`, or once the servers have --client-ca",
-              path);
-}
-
-bool is_access_check_deferred(const DataDirectory& directory) {
-  const Origin::Kind origin = directory.origin.kind;
-  if (directory.doubt || (origin != Origin::Kind::kNone && origin != Origin::Kind::kFoundedAlone)) return false;
-  return !directory.has_caught_up && !directory.disk->open(kAccessCheckedFile, {});
-}
-
-Status record_access_check(env::Disk& disk) {
-  const auto file = disk.open(kAccessCheckedFile, {.mode = env::OpenMode::kCreate});
+Status create_mark(env::Disk& disk, std::string_view name) {
+  const auto file = disk.open(name, {.mode = env::OpenMode::kCreate});
   if (file) return disk.sync_directory("");
   return file.error().code == ErrorCode::kAlreadyExists ? Status() : std::unexpected(file.error());
 }
 
-Status record_access_check(const DataDirectory& directory, bool has_passed) {
+}  // namespace
+
+Status check_no_clients_are_shut_out(const std::string& path, const PortRules& port) {
+  const auto disk = env::PosixDisk::open_directory(path);
+  if (!disk) return {};
+  const bool checks_anonymous = port.needs_login && !(*disk)->open(kAccessCheckedFile, {});
+  const bool checks_workloads = port.workloads != nullptr && !(*disk)->open(kWorkloadsCheckedFile, {});
+  const std::optional<access::Rules> rules = checks_anonymous || checks_workloads ? rules_in(**disk) : std::nullopt;
+  if (!rules) return {};
+  if (!rules->enabled()) {
+    if (!checks_anonymous && !port.workloads_need_access_control()) return {};
+    return fail(ErrorCode::kInvalidArgument,
+                "this server would turn its cluster's clients away: the data in {} is from an earlier release and has "
+                "no access control. The data is unchanged. {}",
+                path, step_for_shut_out_clients(port));
+  }
+  if (!checks_workloads) return {};
+  for (const std::string& domain : api::trust_domains_of_users(*rules)) {
+    if (port.workloads->has_ca_for(domain)) continue;
+    return fail(ErrorCode::kInvalidArgument,
+                "this server would turn the workloads of the trust domain {} away: the data in {} is from an earlier "
+                "release and has such users, but every CA of --workload-ca is for another domain. The data is "
+                "unchanged. With the earlier release, add that domain's own CA to the bundle and give its workloads "
+                "certificates from it, or remove those users",
+                domain, path);
+  }
+  return {};
+}
+
+bool is_access_check_deferred(const DataDirectory& directory, const PortRules& port) {
+  const Origin::Kind origin = directory.origin.kind;
+  if (directory.doubt || (origin != Origin::Kind::kNone && origin != Origin::Kind::kFoundedAlone)) return false;
+  const std::string_view mark = port.workloads_need_access_control() ? kWorkloadsCheckedFile : kAccessCheckedFile;
+  return !directory.has_caught_up && !directory.disk->open(mark, {});
+}
+
+bool may_have_such_clients(const keyspace::Keyspace& keyspace, uint64_t feature_level, const PortRules& port) {
+  return keyspace.revision() > Revision(1) &&
+         (!port.workloads_need_access_control() || feature_level < kWorkloadsRefusedLevel);
+}
+
+std::string_view step_for_shut_out_clients(const PortRules& port) {
+  if (port.workloads_need_access_control()) {
+    return "A workload's certificate now only names a user. While the earlier release runs, add the workloads as "
+           "users and run `conclave auth init`. If no workload connects, start without --workload-ca until then";
+  }
+  return "Beyond loopback, a caller needs a login or a certificate. To go on serving everybody, set "
+         "CONCLAVE_ALLOW_ANONYMOUS=true in the environment of every server, which earlier releases ignore. Remove it "
+         "after `conclave auth init`, or once the servers have --client-ca";
+}
+
+Status record_access_check(env::Disk& disk) {
+  RETURN_IF_ERROR(create_mark(disk, kAccessCheckedFile));
+  return create_mark(disk, kWorkloadsCheckedFile);
+}
+
+Status record_access_check(const DataDirectory& directory, const PortRules& port) {
   if (directory.doubt) return {};
-  const bool is_new = !directory.opened.replica || directory.origin.kind == Origin::Kind::kPrepared;
-  if (!is_new && !has_passed) return {};
-  const Status recorded = record_access_check(*directory.disk);
+  if (!directory.opened.replica || directory.origin.kind == Origin::Kind::kPrepared)
+    return record_access_check(*directory.disk);
   // A full disk must not keep an upgraded server from starting. Its next start repeats the check.
-  return is_new ? recorded : Status();
+  if (port.needs_login) (void)create_mark(*directory.disk, kAccessCheckedFile);
+  (void)create_mark(*directory.disk, kWorkloadsCheckedFile);
+  return {};
 }
 
 }  // namespace conclave::server

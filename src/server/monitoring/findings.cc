@@ -100,6 +100,8 @@ class Diagnosis {
       check_backups(server);
     }
     check_ports();
+    check_logins();
+    check_workload_cas();
     check_client_certificates();
     check_full_disks();
     check_links();
@@ -554,6 +556,46 @@ class Diagnosis {
                   "On a server's machine, run `conclave auth init --endpoints unix:DATA_DIRECTORY/admin`. Or start "
                   "the servers with --client-ca, or with --allow-anonymous to let everybody read and write.");
     }
+    for (const auto& [who, is_refused] :
+         {std::pair("workloads", &v1::ServerCondition::refuses_workloads),
+          std::pair("callers behind a proxy", &v1::ServerCondition::refuses_proxied_clients)}) {
+      const std::string names = names_of_servers(is_refused);
+      if (names.empty()) continue;
+      add_finding(kWarning, "clients_refused",
+                  fmt::format("{} are refused by {}: they must be users, but access control is off", who, names),
+                  "Add them as users, give the other clients users too, and run `conclave auth init`.");
+    }
+  }
+
+  void check_logins() {
+    const v1::ServerStatus* latest = nullptr;
+    for (const v1::ServerStatus& server : view_.servers()) {
+      if (!is_reporting(server) || !server.condition().has_unchecked_login_age_ms()) continue;
+      if (latest == nullptr ||
+          server.condition().unchecked_login_age_ms() < latest->condition().unchecked_login_age_ms())
+        latest = &server;
+    }
+    if (latest == nullptr) return;
+    const auto seconds = static_cast<int64_t>(latest->condition().unchecked_login_age_ms() / 1000);
+    add_finding(seconds < 3600 ? kWarning : kNote, "logins_unchecked",
+                fmt::format("clients send logins that nobody checks, because access control is off; the last came to "
+                            "{} from {}, {} ago",
+                            latest->name(), latest->condition().unchecked_login_from(), format_period(seconds)),
+                "Every client may read and write everything. Add the users and roles, also after a restore of a backup "
+                "from before them, and run `conclave auth init`.");
+  }
+
+  void check_workload_cas() {
+    for (const v1::ServerStatus& server : view_.servers()) {
+      const v1::ServerCondition& condition = server.condition();
+      if (!is_reporting(server) || condition.unbound_workload_cas().empty()) continue;
+      add_finding(
+          kWarning, "workload_ca_unbound",
+          fmt::format("{}: a CA in {} names no trust domain, so it can issue the IDs of all: {}", server.name(),
+                      fmt::join(condition.unbound_workload_cas(), ", "), fmt::join(condition.trust_domains(), ", ")),
+          "Put each domain's CAs into a file of their own, and restart the server with --workload-ca "
+          "DOMAIN=FILE for each.");
+    }
   }
 
   void check_client_certificates() {
@@ -568,8 +610,8 @@ class Diagnosis {
       add_finding(certificate.is_recent() ? kWarning : kNote, "client_certificate_ends",
                   fmt::format("the certificate with which '{}' connected {}", name,
                               left <= 0 ? "has expired" : "expires in " + format_period(left)),
-                  "Give its clients a new one, unless they have it. Open connections go on, but new ones are refused "
-                  "after the expiry. The finding ends within an hour of the old one's last use.");
+                  "Give its clients a new one, unless they have it. At the expiry their connections end, and new ones "
+                  "are refused. The finding ends within an hour of the old one's last use.");
     }
   }
 

@@ -95,10 +95,10 @@ std::unique_ptr<net::CallHandler> make_init_call(net::ServerCall& call, net::Loo
 std::unique_ptr<net::CallHandler> make_refused_init_call(net::ServerCall& call) {
   const v1::Error error = api::native_error(
       keyspace::GrpcCode::kPermissionDenied, reason::kPermissionDenied,
-      "this server listens beyond loopback, where a caller needs a login or a certificate, and it has no users yet. On "
-      "the server's machine, run `conclave init` and then `conclave auth init`, both with `--endpoints "
-      "unix:DATA_DIRECTORY/admin`. Or start the servers with --client-ca, or with --allow-anonymous to let everybody "
-      "read and write");
+      "this server has no users yet, so a caller needs its own certificate of --client-ca, with no proxy in between. "
+      "Without one, run `conclave init` and then `conclave auth init` on the server's machine, both with `--endpoints "
+      "unix:DATA_DIRECTORY/admin`. To let everybody read and write, start the servers with --allow-anonymous instead "
+      "of --client-ca");
   return std::make_unique<DecidedCall>(call, api::status_of(error));
 }
 

@@ -32,7 +32,7 @@ def files_of(server):
     return {path: hashlib.sha256(path.read_bytes()).digest() for path in server.data.rglob("*") if path.is_file()}
 
 
-def expect_refusal_to_start(server, binary):
+def expect_refusal_to_start(server, binary, step="CONCLAVE_ALLOW_ANONYMOUS=true"):
     # Until a server has recorded that it has caught up, it counts as one that joins.
     wait_until("it has caught up", lambda: not (server.data / "never-caught-up").exists())
     server.stop()
@@ -40,7 +40,7 @@ def expect_refusal_to_start(server, binary):
     server.binary = binary
     server.start()
     code = server.process.wait(timeout=60)
-    if code != USAGE or "CONCLAVE_ALLOW_ANONYMOUS=true" not in server.log_tail() or server.out.read_text():
+    if code != USAGE or step not in server.log_tail() or server.out.read_text():
         raise Problem(f"{server.name} ended with {code}: {server.log_tail()}")
     if files_of(server) != before:
         raise Problem(f"{server.name} has changed its directory")

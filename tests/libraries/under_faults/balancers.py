@@ -45,6 +45,13 @@ def haproxy(options):
         yield servers, endpoint
 
 
+def nginx_command(servers, port, changes):
+    paths = "".join(f" {kind}_temp_path {servers.directory}/{kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    own = {"listen 2379": f"listen {HOST}:{port}", "/etc/nginx/tls": str(servers.tls.directory), "http {": "http { access_log off;" + paths}
+    path = configuration("nginx.conf", servers, changes | own)
+    return [program("nginx"), "-e", "stderr", "-c", path, "-g", f"daemon off; master_process off; pid {servers.directory}/nginx.pid;"]
+
+
 @contextlib.contextmanager
 def nginx(options):
     servers = cluster.make(options, 3, tls=True)
@@ -58,12 +65,8 @@ def nginx(options):
                 *flags[flags.index("--peer-cert"):]]
 
     tls.server_arguments = server_arguments
-    paths = "".join(f" {kind}_temp_path {servers.directory}/{kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     changes = {f"10.0.0.{number}:2379": server.endpoint for number, server in enumerate(servers.servers, 1)}
-    path = configuration("nginx.conf", servers, changes | {"listen 2379": f"listen {HOST}:{port}", "/etc/nginx/tls": str(tls.directory),
-                                                           "http {": "http { access_log off;" + paths})
-    command = [program("nginx"), "-e", "stderr", "-c", path, "-g", f"daemon off; master_process off; pid {servers.directory}/nginx.pid;"]
-    with servers, listening(command, port) as endpoint:
+    with servers, listening(nginx_command(servers, port, changes), port) as endpoint:
         yield servers, endpoint
 
 
