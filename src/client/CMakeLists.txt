@@ -15,7 +15,7 @@ conclave_library(conclave_client
     work/router.cc work/worker.cc work/working_session.cc
     callbacks/callback_thread.cc callbacks/stop_requests.cc
     keys/key_watch.cc keys/prefixes.cc transport/address_learner.cc transport/checked_channel.cc transport/server_list.cc
-    session/watch_stream.cc session/side_calls.cc transport/history_check.cc work/schedule.cc transport/password_file.cc
+    session/watch_stream.cc session/side_calls.cc transport/history_check.cc work/schedule.cc transport/password_file.cc transport/renewal_warning.cc
   DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_ranges_proto conclave_session_core Threads::Threads)
 target_include_directories(conclave_client PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/include)
 

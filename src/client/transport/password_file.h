@@ -18,8 +18,8 @@ namespace conclave::client {
 // Prints to the standard error, once in a process.
 void warn_of_password_without_user();
 
-// Tells on the standard error that a password which has worked is refused now. All clients of a process together say
-// that once, until the password works again.
+// Tells on the standard error that a password or certificate which has worked is refused now, or soon will be. All
+// clients of a process together say that once, until it works again.
 class RefusalWarning {
  public:
   void print(const std::string& message);

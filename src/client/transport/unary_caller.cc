@@ -100,6 +100,7 @@ UnaryCaller::UnaryCaller(net::Loop& loop, std::vector<net::Endpoint> endpoints)
   servers_.set_cluster(cluster_choice_.header());
   for (const net::Endpoint& endpoint : servers_.given()) {
     if (endpoint.credentials) credentials_ = endpoint.credentials;
+    if (endpoint.tls && !renewal_warning_) renewal_warning_ = std::make_unique<RenewalWarning>(loop, endpoint.tls);
   }
   if (!credentials_) return;
   password_ = credentials_->password;
@@ -119,6 +120,7 @@ void UnaryCaller::shut_down() {
   loop_.cancel(silence_timer_);
   servers_.shut_down();
   learner_.reset();
+  renewal_warning_.reset();
   while (!pending_calls_.empty()) finish(std::shared_ptr(*pending_calls_.begin()), {});
 }
 

@@ -16,6 +16,7 @@
 #include "client/transport/history_check.h"
 #include "client/transport/inquiry.h"
 #include "client/transport/password_file.h"
+#include "client/transport/renewal_warning.h"
 #include "client/transport/server_list.h"
 #include "conclave/error.h"
 #include "net/client.h"
@@ -141,6 +142,7 @@ class UnaryCaller {
   std::shared_ptr<const net::Credentials> credentials_;
   std::unique_ptr<PasswordFile> password_file_;
   RefusalWarning refusal_warning_;
+  std::unique_ptr<RenewalWarning> renewal_warning_;  // null without TLS
   bool has_password_worked_ = false;
   std::string password_;  // empty while the client waits for its password file
   std::string token_;
