@@ -36,6 +36,10 @@ tls:
     duration: 8760h
     # More host names or IP addresses that clients dial, such as a load balancer's.
     extraNames: []
+  # The CAs whose SPIFFE certificates name users, once access control is enabled. Each entry has a `configMap` or a `secret` in the
+  # release's namespace, and the `key` of its PEM file. With a `trustDomain`, these CAs vouch only for that one. For example:
+  #   - {configMap: istio-ca-root-cert, key: root-cert.pem, trustDomain: cluster.local}
+  workloadBundles: []
 
 # Leaves out the pods' user, group and fsGroup, for a platform that assigns them, as OpenShift does.
 platformAssignsUser: false

@@ -1,6 +1,6 @@
 {{/*
 What an upgrade may do to the servers. `helm upgrade --reuse-values` leaves out the defaults of values that the installed chart
-lacked, so no template counts on those of restore, repairRevision, platformAssignsUser, extraNames and monitoring.cluster.
+lacked, so no template counts on those of restore, repairRevision, platformAssignsUser, extraNames, workloadBundles and monitoring.cluster.
 */}}
 
 {{/* Helm carries values over to later upgrades. A switch would therefore stay on, but a revision passes. */}}

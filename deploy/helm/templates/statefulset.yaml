@@ -76,6 +76,9 @@ spec:
             - --client-cert=/etc/conclave/tls/tls.crt
             - --client-key=/etc/conclave/tls/tls.key
             - --client-ca=/etc/conclave/tls/ca.crt
+            {{- range $number, $bundle := .Values.tls.workloadBundles }}
+            - --workload-ca={{ with $bundle.trustDomain }}{{ . }}={{ end }}/etc/conclave/workload-ca-{{ $number }}/ca.crt
+            {{- end }}
             - --peer-cert=/etc/conclave/tls/tls.crt
             - --peer-key=/etc/conclave/tls/tls.key
             - --peer-ca=/etc/conclave/tls/ca.crt
@@ -143,6 +146,12 @@ spec:
             - name: tls
               mountPath: /etc/conclave/tls
               readOnly: true
+            {{- /* With subPath, a pod would never see a bundle's next CA. */}}
+            {{- range $number, $_ := .Values.tls.workloadBundles }}
+            - name: workload-ca-{{ $number }}
+              mountPath: /etc/conclave/workload-ca-{{ $number }}
+              readOnly: true
+            {{- end }}
             {{- if and $backups.enabled $backups.existingClaim }}
             - name: backups
               mountPath: /var/lib/conclave-backups
@@ -152,6 +161,20 @@ spec:
           secret:
             secretName: {{ include "conclave.serverSecret" . }}
             defaultMode: 0440
+        {{- range $number, $bundle := .Values.tls.workloadBundles }}
+        - name: workload-ca-{{ $number }}
+          {{- if $bundle.configMap }}
+          configMap:
+            name: {{ quote $bundle.configMap }}
+          {{- else }}
+          secret:
+            secretName: {{ quote $bundle.secret }}
+          {{- end }}
+            {{- /* A CA's Secret may also hold its private key, which the servers must not get. */}}
+            items:
+              - key: {{ quote $bundle.key }}
+                path: ca.crt
+        {{- end }}
         {{- if and $backups.enabled $backups.existingClaim }}
         - name: backups
           persistentVolumeClaim:

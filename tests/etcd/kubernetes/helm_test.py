@@ -28,7 +28,9 @@ EVERYTHING = {
     "image": {"repository": "registry.example/conclave", "tag": "next", "pullSecrets": ["registry"]},
     "resources": {"limits": {"memory": "8Gi"}},
     "tls": {"serverSecret": "servers", "clientSecret": "clients",
-            "certManager": {"enabled": True, "duration": "24h", "extraNames": ["locks.example"]}},
+            "certManager": {"enabled": True, "duration": "24h", "extraNames": ["locks.example"]},
+            "workloadBundles": [{"configMap": "spire-bundle", "key": "bundle.crt"},
+                                {"secret": "partner", "key": "root-cert.pem", "trustDomain": "partner.example"}]},
     "placement": {"onePerNode": False, "nodeSelector": {"disk": "fast"}, "tolerations": [{"operator": "Exists"}],
                   "priorityClassName": "system-cluster-critical"},
     "backups": {"enabled": True, "every": "30m", "keep": 48, "existingClaim": "shared"},
@@ -95,6 +97,25 @@ class Files(unittest.TestCase):
         self.assertLessEqual({"conclave.shop", "conclave.shop.svc.cluster.local", "*.example"}, set(server["dnsNames"]))
         self.assertEqual((server["ipAddresses"], server["duration"]), (["192.0.2.1", "2001:db8::1"], "2160h"))
         self.assertIn("extraNames", template("tls.certManager.extraNames={locks.example:2379}").stderr)
+
+    def test_each_workload_bundle_is_mounted_where_its_flag_points(self) -> None:
+        rendered = run("helm", "template", CHART, "--values=-", "--show-only=templates/statefulset.yaml", input=json.dumps(EVERYTHING))
+        pod = yaml.safe_load(rendered.stdout)["spec"]["template"]["spec"]
+        (server,) = pod["containers"]
+        volumes = {volume.pop("name"): volume for volume in pod["volumes"]}
+        # A file that is mounted with subPath never changes.
+        mounted = {mount["mountPath"]: volumes.get(mount["name"]) for mount in server["volumeMounts"] if "subPath" not in mount}
+        flags = re.findall(r"^--workload-ca=(?:(.+)=)?(/.+)/ca\.crt$", "\n".join(server["args"]), re.MULTILINE)
+        self.assertEqual([(domain, mounted[folder]) for domain, folder in flags], [
+            ("", {"configMap": {"name": "spire-bundle", "items": [{"key": "bundle.crt", "path": "ca.crt"}]}}),
+            ("partner.example", {"secret": {"secretName": "partner", "items": [{"key": "root-cert.pem", "path": "ca.crt"}]}})])
+
+    def test_a_workload_bundle_needs_one_source_a_key_and_a_bare_domain(self) -> None:
+        for bundle in ({"key": "k"}, {"configMap": "c"}, {"configMap": "c", "secret": "s", "key": "k"},
+                       {"configMap": "c", "key": "k", "trustDomain": "spiffe://corp.example"}):
+            done = run("helm", "template", CHART, "--values=-", input=json.dumps({"tls": {"workloadBundles": [bundle]}}))
+            self.assertNotEqual(done.returncode, 0, bundle)
+            self.assertIn("workloadBundles", done.stderr)
 
     def test_the_platform_may_assign_the_user(self) -> None:
         for more in "", ",restore.file=-,restore.name=a":
