@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"os"
+	"path/filepath"
 	"sync"
 )
 
@@ -22,6 +23,15 @@ type tlsFiles struct {
 // through renewing them, it gives the last good ones.
 func FollowTLSFiles(caCert, cert, key string) (func() *tls.Config, error) {
 	f := &tlsFiles{caCert: caCert, cert: cert, key: key}
+	// The process may change its directory, and would then miss every renewal.
+	for _, path := range []*string{&f.caCert, &f.cert, &f.key} {
+		if *path != "" && !filepath.IsAbs(*path) {
+			var err error
+			if *path, err = filepath.Abs(*path); err != nil {
+				return nil, err
+			}
+		}
+	}
 	return func() *tls.Config {
 		f.mu.Lock()
 		defer f.mu.Unlock()
