@@ -100,6 +100,7 @@ func (c Config) options() (options transport.Options, err error) {
 		if options.TLS, err = transport.FollowTLSFiles(caCert, cert, cmp.Or(key, cert)); err != nil {
 			return options, invalid("%v", err)
 		}
+		options.CertFile = cert
 	}
 	for _, address := range addresses {
 		endpoint, err := parseEndpoint(address, options.TLS != nil)

@@ -21,6 +21,7 @@ type Options struct {
 	Endpoints       []string // HOST:PORT
 	LearnsAddresses bool
 	TLS             func() *tls.Config // for each new connection; nil for plain text
+	CertFile        string             // It is empty unless TLS has its certificate from this file.
 	User            string
 	Passwords       []string      // The next one is tried if a login is refused.
 	PasswordFile    *PasswordFile // It replaces Passwords unless it is nil.
@@ -45,9 +46,10 @@ type Cluster struct {
 	outage    outage
 	spares    spares
 
-	identities  identities
-	hasWorked   atomic.Bool
-	singlyUntil atomic.Pointer[time.Time]
+	certificates certificates
+	identities   identities
+	hasWorked    atomic.Bool
+	singlyUntil  atomic.Pointer[time.Time]
 
 	background context.Context
 	cancel     context.CancelFunc
@@ -65,6 +67,9 @@ func NewCluster(options Options) *Cluster {
 	c.inquiry.cluster, c.inquiry.reports, c.inquiry.news = c, map[string]report{}, make(chan struct{})
 	c.names.known, c.names.lookups = map[string][]string{}, map[string]*flight{}
 	c.watchHubs.byKey, c.identities.latest = map[hubKey]*watchHub{}, map[string]*question{}
+	if options.CertFile != "" {
+		c.Go(c.watchCertificate)
+	}
 	return c
 }
 

@@ -3,6 +3,7 @@ package transport
 import (
 	"bufio"
 	"context"
+	"crypto/x509"
 	"errors"
 	"io"
 	"net"
@@ -34,6 +35,7 @@ type connection struct {
 	stream net.Conn
 	reader *bufio.Reader
 	host   string
+	leaf   *x509.Certificate // the client's certificate, if that is from a file
 	usedAt time.Time
 	buffer []byte // for requests
 	lines  []byte // for the answers to batches

@@ -225,5 +225,9 @@ func (f *Failover) listCauses() (reason, list string) {
 			reason = refusal.Reason
 		}
 	}
+	// A server's refusal of the certificate may look like any broken connection.
+	if leaf := f.cluster.certificates.latest.Load(); len(causes) > 0 && hasExpired(leaf) {
+		causes = append(causes, f.cluster.complaintAbout(leaf))
+	}
 	return reason, strings.Join(causes, "; ")
 }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -57,7 +58,7 @@ func (s *Server) take(ctx context.Context) (*connection, error) {
 	}
 	s.cluster.spares.giveTo(s)
 	for c := s.takeIdle(); c != nil; c = s.takeIdle() {
-		if c.isReusable() {
+		if c.isReusable() && !s.cluster.isSuperseded(c.leaf) {
 			return c, nil
 		}
 		c.close()
@@ -114,37 +115,42 @@ func (s *Server) connect(ctx context.Context) (*connection, error) {
 			}
 		})
 	}
-	socket, stream, err := s.open(ctx, nil)
+	socket, stream, leaf, err := s.open(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
-	c := &connection{socket: socket, stream: stream, host: s.Endpoint}
+	c := &connection{socket: socket, stream: stream, host: s.Endpoint, leaf: leaf}
 	c.reader = bufio.NewReader(c)
 	if s.isLearned() {
-		if err := s.verify(ctx, c); err != nil {
-			c.close()
-			return nil, err
-		}
+		err = s.verify(ctx, c)
+	} else if hasExpired(leaf) {
+		// In TLS 1.3, a refusal shows only after the first request, which must not be a write that is then in doubt.
+		_, _, err = c.identify(ctx)
+	}
+	if err != nil {
+		c.close()
+		return nil, err
 	}
 	return c, nil
 }
 
-// open returns a new socket, and the same with TLS if that is on, for which it offers the protocols.
-func (s *Server) open(ctx context.Context, protocols []string) (socket, stream net.Conn, err error) {
+// open returns a new socket, and the same with TLS if that is on, for which it offers the protocols and the leaf.
+func (s *Server) open(ctx context.Context, protocols []string) (socket, stream net.Conn, leaf *x509.Certificate, err error) {
 	host, port, _ := net.SplitHostPort(s.Endpoint)
 	if socket, err = s.dial(ctx, host, port); err != nil || s.cluster.TLS == nil {
-		return socket, socket, err
+		return socket, socket, nil, err
 	}
-	config := s.cluster.TLS().Clone()
+	config, leaf := s.cluster.readTLS()
+	config = config.Clone()
 	if config.NextProtos = protocols; config.ServerName == "" {
 		config.ServerName = host
 	}
 	secured := tls.Client(socket, config)
 	if err := secured.HandshakeContext(ctx); err != nil {
 		socket.Close()
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
-	return socket, secured, nil
+	return socket, secured, leaf, nil
 }
 
 func (s *Server) dial(ctx context.Context, host, port string) (socket net.Conn, err error) {

@@ -9,6 +9,7 @@ import { ignore, onAbort, sleep, within } from "../waiting";
 import { Lines } from "../wire/framing";
 import { fieldsOf } from "../wire/json";
 import type { Answer, Call, Calls } from "./call";
+import type { Certificate } from "./certificate";
 import { Choice } from "./choice";
 import { Connections, exchange, type Response, type Server } from "./connections";
 import { type Connection, Dialer } from "./dialer";
@@ -44,7 +45,11 @@ export class Cluster implements Calls {
     this.login = new Login(this);
     this.members = new Members(this, this.choice);
     this.inquiry = new Inquiry(this, this.choice, this.members);
-    this.#dialer = new Dialer(settings);
+    this.#dialer = new Dialer(settings, log);
+  }
+
+  get certificate(): Certificate | undefined {
+    return this.#dialer.certificate;
   }
 
   #onWorking(): void {

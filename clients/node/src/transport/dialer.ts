@@ -5,11 +5,13 @@ import * as net from "node:net";
 import * as tls from "node:tls";
 import { messageOf } from "../errors";
 import * as limits from "../generated/limits";
+import type { Log } from "../log";
 import { parseAddress } from "../settings/addresses";
-import { canBeReadAgain, readTlsFiles, secureContextOf } from "../settings/files";
+import { canBeReadAgain, readTlsFiles, secureContextOf, type TlsFiles } from "../settings/files";
 import type { Settings } from "../settings/settings";
-import { after } from "../time";
+import { after, setInterval } from "../time";
 import { ignore, onAbort, withAnySignal, within } from "../waiting";
+import { Certificate } from "./certificate";
 import { NotSent, SILENCE } from "./failures";
 
 /** A name whose addresses are known waits only this long for newer ones. */
@@ -18,6 +20,8 @@ const LOOKUP_TIMEOUT_MS = 250;
 const WINDOW_BYTES = 4 * 1024 * 1024;
 /** With the default of 10 MB, Node refuses new calls while a few large ones are under way. */
 const SESSION_MEMORY_MB = 1024;
+/** Timers stand still while the machine is suspended, so the certificate is compared with the clock this often. */
+const CERTIFICATE_CHECK_INTERVAL_MS = 1000;
 
 const NEEDS_HTTP2 = "this library needs HTTP/2 and gRPC all the way to the server, so check any proxy and the TLS options";
 const NEEDS_TLS = "it speaks only TLS, so set the option cacert or CONCLAVE_CACERT, or begin the endpoint with https://";
@@ -34,8 +38,22 @@ export class Dialer {
   readonly #lookups = new Map<string, Promise<void>>();
   #secureContext?: tls.SecureContext;
   #tlsTexts = "";
+  #certificate?: Certificate;
+  #reportedFingerprint = "";
 
-  constructor(private readonly settings: Settings) {}
+  constructor(
+    private readonly settings: Settings,
+    private readonly log: Log,
+  ) {
+    // A client that opens no new connection would not read its files before the certificate ends.
+    const check = () => this.#certificate?.isOverdue && this.#currentContext();
+    if (settings.tls?.paths.cert) setInterval(check, CERTIFICATE_CHECK_INTERVAL_MS).unref();
+  }
+
+  /** The certificate that was last read from the client's file. */
+  get certificate(): Certificate | undefined {
+    return this.#certificate;
+  }
 
   /** Returns once the server has shown that it speaks HTTP/2. The connection lasts until the signal is aborted. */
   async dial(endpoint: string, lifetime: AbortSignal): Promise<Connection> {
@@ -97,18 +115,28 @@ export class Dialer {
     throw failure;
   }
 
+  /** Warns once of each overdue certificate. */
   #currentContext(): tls.SecureContext {
     const { paths, texts: first } = this.settings.tls!;
     try {
       const texts = [paths.ca, paths.cert, paths.key].every(path => !path || canBeReadAgain(path)) ? readTlsFiles(paths) : undefined;
-      if (texts && JSON.stringify(texts) !== this.#tlsTexts) {
-        this.#secureContext = secureContextOf(paths, texts);
-        this.#tlsTexts = JSON.stringify(texts);
-      }
+      if (texts && JSON.stringify(texts) !== this.#tlsTexts) this.#load(paths, texts);
     } catch {
       // An agent may be halfway through renewing the files, so the last good ones stay in use.
     }
-    return (this.#secureContext ??= secureContextOf(paths, first));
+    const context = this.#secureContext ?? this.#load(paths, first);
+    if (this.#certificate?.isOverdue && this.#certificate.fingerprint !== this.#reportedFingerprint) {
+      this.#reportedFingerprint = this.#certificate.fingerprint;
+      this.log("warn", this.#certificate.complaint);
+    }
+    return context;
+  }
+
+  #load(paths: TlsFiles, texts: TlsFiles): tls.SecureContext {
+    this.#secureContext = secureContextOf(paths, texts);
+    this.#tlsTexts = JSON.stringify(texts);
+    if (paths.cert && texts.cert) this.#certificate = new Certificate(paths.cert, texts.cert);
+    return this.#secureContext;
   }
 }
 

@@ -3,6 +3,7 @@ import { messageOf, NotApplied } from "../errors";
 import * as reasons from "../generated/reasons";
 import { now } from "../time";
 import type { Calls } from "./call";
+import type { Certificate } from "./certificate";
 import type { Server } from "./connections";
 import { shuffled } from "./dialer";
 import { refusedWith, SILENCE } from "./failures";
@@ -19,6 +20,7 @@ export interface Search {
 export interface Servers extends Pick<Calls, "settings" | "log"> {
   readonly outage: Outage;
   readonly inquiry: Inquiry;
+  readonly certificate?: Certificate;
   readonly members: { readonly lastHeard?: Server; readonly learnedFrom: string; startSearch(): Search | undefined };
 }
 
@@ -66,10 +68,11 @@ export class Failover {
 
   /** Says why servers have failed since the last success. It is empty if none has. */
   get failures(): string {
-    return [...this.#causes]
-      .map(([endpoint, cause]) => `${endpoint}: ${messageOf(cause)}`)
-      .sort()
-      .join("; ");
+    const causes = [...this.#causes].map(([endpoint, cause]) => `${endpoint}: ${messageOf(cause)}`).sort();
+    // A server's refusal of the certificate may look like any broken connection.
+    const { certificate } = this.cluster;
+    if (causes.length > 0 && certificate?.hasExpired) causes.push(certificate.complaint);
+    return causes.join("; ");
   }
 
   /** Explains the current outage. A server that refuses says more about the cluster than one that does not answer. */

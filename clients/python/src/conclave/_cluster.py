@@ -51,8 +51,7 @@ class Cluster:
         self._password_warning = ""  # the last one since a login has worked
         self._passwords = options.passwords
         self._password_file = PasswordFile(options.password_file, options.passwords[0]) if options.password_file else None
-        dialer = Dialer(options)
-        self._spares = dialer.spares
+        dialer = self._dialer = Dialer(options)
         self._choice = ClusterChoice(dialer)
         self._members = Members(dialer, self._choice, lambda: self._token)
         self._inquiry = Inquiry(dialer, self._choice, self._members.learned)
@@ -70,7 +69,7 @@ class Cluster:
     def close(self) -> None:
         self._members.close()
         self._inquiry.close()
-        self._spares.close()
+        self._dialer.close()
         self._failover.close()
 
     def new_failover(self) -> Failover:

@@ -4,7 +4,6 @@ import functools
 import ipaddress
 import random
 import socket
-import ssl
 from collections.abc import Callable
 from typing import Any
 
@@ -12,7 +11,8 @@ from . import _limits
 from ._http import Connection, NoAnswer, NotSent, Receiver, describe
 from ._options import ClusterName, Endpoint, Options
 from ._replies import Reply
-from ._runtime import now, run_in_thread, sockets
+from ._runtime import now, run_in_thread, sockets, spawn
+from ._tls import Loaded, TlsFiles
 from ._wire import Message
 
 # A socket's family, and its address.
@@ -21,6 +21,8 @@ Address = tuple[int, Any]
 IDENTIFY_PATH = "/v1/endpoint/identify"
 # A lookup gets this many seconds at most if an earlier result can take its place.
 LOOKUP_TIMEOUT = 0.25
+# Timers stand still while the machine is suspended, so the certificate is compared with the clock this often.
+CERTIFICATE_CHECK_INTERVAL = 1.0
 
 
 class _Lookup[T]:
@@ -96,7 +98,19 @@ class Dialer:
         self.spares = Spares(options.attempt_timeout)
         self._timeout = min(LOOKUP_TIMEOUT, options.attempt_timeout / 8)
         self._names: dict[Endpoint, _Lookup[list[Address]]] = {}
-        self._tls = options.tls and _Lookup("conclave-tls", options.tls.renewed, options.tls.context)
+        self._tls = options.tls and _Lookup("conclave-tls", options.tls.renewed, options.tls.loaded)
+        self._certificate_watch: asyncio.Task[None] | None = None
+        self._is_closed = False
+
+    def close(self) -> None:
+        """Sessions that are closing can still connect."""
+        self._is_closed = True
+        self.spares.close()
+        if self._certificate_watch:
+            self._certificate_watch.cancel()
+
+    def may_reuse(self, connection: Connection) -> bool:
+        return connection.is_reusable() and not (self.options.tls and self.options.tls.is_superseded(connection.certificate))
 
     async def resolve(self, endpoint: Endpoint) -> list[Address]:
         try:
@@ -111,7 +125,7 @@ class Dialer:
     async def connect(self, endpoint: Endpoint, address: Address, timeout: float | None) -> Connection:
         """The timeout is only for the first answer of the machine."""
         loop = asyncio.get_running_loop()
-        tls: ssl.SSLContext | None = await self._tls.result(self._timeout) if self._tls else None
+        tls, certificate = await self._read_tls() or (None, None)
         # asyncio disables Nagle's algorithm only on sockets that name their protocol.
         opened = socket.socket(address[0], socket.SOCK_STREAM, socket.IPPROTO_TCP)
         sockets.add(opened)
@@ -125,7 +139,22 @@ class Dialer:
         # A final dot is only for the resolver. No certificate has one.
         name = endpoint.host.removesuffix(".") if tls else None
         transport, receiver = await loop.create_connection(Receiver, sock=opened, ssl=tls, server_hostname=name)
-        return Connection(endpoint, receiver.reader, transport)
+        return Connection(endpoint, receiver.reader, transport, certificate)
+
+    async def _read_tls(self) -> Loaded | None:
+        if not (self._tls and self.options.tls):
+            return None
+        loaded = await self._tls.result(self._timeout)
+        if loaded.certificate and not self._is_closed and (not self._certificate_watch or self._certificate_watch.done()):
+            self._certificate_watch = spawn(self._watch_certificate(self.options.tls, self._tls))
+        return loaded
+
+    async def _watch_certificate(self, files: TlsFiles, lookup: _Lookup[Loaded]) -> None:
+        """A client that opens no new connection would not read its files before the certificate ends."""
+        while True:
+            await asyncio.sleep(CERTIFICATE_CHECK_INTERVAL)
+            if (certificate := files.loaded.certificate) and certificate.is_overdue():
+                await lookup.result(self._timeout)
 
 
 def _addresses_of(endpoint: Endpoint) -> list[Address]:
@@ -149,7 +178,7 @@ class ConnectionPool:
     async def take(self) -> Connection:
         while self._idle:
             connection = self._idle.pop()
-            if connection.is_reusable():
+            if self._dialer.may_reuse(connection):
                 return connection
             connection.close()
         # Only the first connection may lead to any address of the name, and a learned address must be checked.
@@ -203,6 +232,9 @@ class ConnectionPool:
         try:
             if self.learned_from and cluster_in(await identify(connection)) != self.learned_from:
                 raise NotSent("this learned address no longer belongs to the cluster")
+            if connection.certificate and connection.certificate.has_expired():
+                # In TLS 1.3, a refusal shows only after the first request, which must not be a write that is then in doubt.
+                await identify(connection)
         except BaseException:
             connection.close()
             raise

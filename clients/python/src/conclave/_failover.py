@@ -102,7 +102,11 @@ class Failover:
 
     def trouble(self) -> str:
         causes = self._causes or {self.server.endpoint: "no answer in time"}
-        return "no server is available: " + "; ".join(f"{endpoint}: {cause}" for endpoint, cause in causes.items())
+        listed = [f"{endpoint}: {cause}" for endpoint, cause in causes.items()]
+        # A server's refusal of the certificate may look like any broken connection.
+        if self._options.tls and (certificate := self._options.tls.loaded.certificate) and certificate.has_expired():
+            listed.append(certificate.complaint())
+        return "no server is available: " + "; ".join(listed)
 
     def _successor_of(self, failed: Endpoint) -> Endpoint:
         given = self._options.endpoints

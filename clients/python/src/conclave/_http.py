@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, Callable
 from typing import NamedTuple
 
 from . import _limits
+from ._certificate import Certificate
 from ._options import Endpoint
 from ._runtime import now
 from ._wire import Message
@@ -76,7 +77,9 @@ class Receiver(asyncio.BufferedProtocol):
 
 
 class Connection:
-    def __init__(self, endpoint: Endpoint, reader: Reader, transport: asyncio.WriteTransport) -> None:
+    def __init__(self, endpoint: Endpoint, reader: Reader, transport: asyncio.WriteTransport,
+                 certificate: Certificate | None = None) -> None:
+        self.certificate = certificate
         self._host = str(endpoint)
         self._reader = reader
         self._transport = transport

@@ -1,7 +1,9 @@
 """Loads the TLS files, and loads them again when they have been renewed."""
 import os
 import ssl
+from typing import NamedTuple
 
+from ._certificate import Certificate
 from ._log import log
 
 # The last is OpenSSL's reason for a key of another type than the certificate's.
@@ -12,6 +14,11 @@ class UnusableFiles(Exception):
     pass
 
 
+class Loaded(NamedTuple):
+    context: ssl.SSLContext
+    certificate: Certificate | None
+
+
 class TlsFiles:
     """Empty paths stand for the system's CAs, for no client certificate, and for a key that is in the certificate's file."""
 
@@ -19,19 +26,31 @@ class TlsFiles:
         # The process may change its directory. Symbolic links stay, because swapping one is a common way to renew.
         self._paths = [os.path.join(os.getcwd(), path) if path and not os.path.isabs(path) else path for path in (cacert, cert, key)]
         self._versions = self._reported_versions = self._read_versions()
-        self.context = _load(*self._paths)
+        self._reported_certificate: Certificate | None = None
+        self.loaded = _load(*self._paths)
 
-    def renewed(self) -> ssl.SSLContext:
-        """Returns the context of the files as they are now, or else the last good one. This may block."""
+    def renewed(self) -> Loaded:
+        """Returns the files as they are now, or else the last good ones. It warns once of each overdue certificate. This may block."""
         versions = self._read_versions()
         if versions != self._versions:
             try:
-                self.context, self._versions = _load(*self._paths), versions
+                self.loaded, self._versions = _load(*self._paths), versions
             except UnusableFiles as error:
                 if versions != self._reported_versions:
                     self._reported_versions = versions
                     log.warning("Conclave: %s; the earlier TLS files stay in use", str(error))
-        return self.context
+        certificate = self.loaded.certificate
+        if certificate and certificate.is_overdue() and certificate != self._reported_certificate:
+            self._reported_certificate = certificate
+            log.warning("Conclave: %s", certificate.complaint())
+        return self.loaded
+
+    def is_superseded(self, certificate: Certificate | None) -> bool:
+        """Returns whether a connection with this certificate should make way for a new one.
+
+        The server closes it when the certificate ends, and a write that is sent at that moment would have an unknown outcome.
+        """
+        return certificate is not None and certificate != self.loaded.certificate and certificate.is_overdue()
 
     def _read_versions(self) -> list[object]:
         return [_version_of(path) for path in self._paths if path]
@@ -45,7 +64,7 @@ def _version_of(path: str) -> object:
     return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
 
 
-def _load(cacert: str, cert: str, key: str) -> ssl.SSLContext:
+def _load(cacert: str, cert: str, key: str) -> Loaded:
     try:
         context = ssl.create_default_context(cafile=cacert or None)
     except OSError as error:
@@ -61,4 +80,4 @@ def _load(cacert: str, cert: str, key: str) -> ssl.SSLContext:
             if isinstance(error, ssl.SSLError) and error.reason in _MISMATCHES:
                 raise UnusableFiles(f"the key in {key or cert} does not match the certificate in {cert}") from None
             raise UnusableFiles(f"cannot load the certificate {cert} with the unencrypted key in {key or cert}: {error.strerror}") from None
-    return context
+    return Loaded(context, Certificate.read(cert))

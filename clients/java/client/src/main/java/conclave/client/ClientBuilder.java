@@ -10,6 +10,7 @@ import conclave.client.transport.LastGood;
 import conclave.client.transport.PasswordFile;
 import conclave.client.transport.Pem;
 import conclave.client.transport.Settings;
+import conclave.client.transport.TlsContext;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
@@ -168,9 +169,9 @@ public final class ClientBuilder {
     boolean usesTls = sslContext != null || caCertificate != null || certificate != null || key != null
         || addresses.stream().anyMatch(address -> address.toLowerCase(Locale.ROOT).startsWith("https://"));
     List<Endpoint> parsed = addresses.stream().map(address -> Endpoint.parse(address, usesTls)).toList();
-    LastGood<SSLContext> tls = null;
+    LastGood<TlsContext> tls = null;
     if (usesTls) {
-      tls = sslContext == null ? Pem.context(caCertificate, certificate, key) : LastGood.constant(sslContext);
+      tls = sslContext == null ? Pem.context(caCertificate, certificate, key) : TlsContext.constant(sslContext);
     }
     return new Settings(parsed, tls, user, passwords, Clock.seconds(ttl), Clock.seconds(timeout), cluster, learnsAddresses(),
         user.isEmpty() || passwordFile == null ? null : new PasswordFile(passwordFile));

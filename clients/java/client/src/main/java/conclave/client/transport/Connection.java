@@ -21,7 +21,7 @@ final class Connection implements Link.Owner {
 
   private enum State {
     OPENING,
-    /** A learned address is being asked for its cluster. It gets nothing else until it has named the right one. */
+    /** The server is being asked for its cluster. A learned address gets nothing else until it has named the right one. */
     IDENTIFYING,
     IDLE,
     BUSY,
@@ -132,6 +132,10 @@ final class Connection implements Link.Owner {
     lane.heardAt = heardAt;
   }
 
+  boolean isSuperseded() {
+    return link.isSuperseded();
+  }
+
   boolean hasResponse() {
     return response != null && response.status() == 200;
   }
@@ -185,7 +189,8 @@ final class Connection implements Link.Owner {
   }
 
   private void onLinkOpen() {
-    if (pool.endpoint.isLearned()) {
+    // In TLS 1.3, the refusal of a certificate shows only after the first request, which must not be a write that is then in doubt.
+    if (pool.endpoint.isLearned() || link.hasExpiredCertificate()) {
       state = State.IDENTIFYING;
       request(Identity.PATH, "", "application/json", 2).put("{}".getBytes(UTF_8)).flip();
       response = new Response(false);
@@ -309,7 +314,7 @@ final class Connection implements Link.Owner {
   }
 
   private void onIdentified(Reply reply) throws NoAnswer {
-    if (reply.status() != 200 || !pool.endpoint.learnedFrom().equals(Identity.clusterIn(reply.message()))) {
+    if (pool.endpoint.isLearned() && (reply.status() != 200 || !pool.endpoint.learnedFrom().equals(Identity.clusterIn(reply.message())))) {
       throw new NoAnswer("it no longer belongs to the cluster that has named it");
     }
     if (isSpent) {

@@ -54,6 +54,9 @@ final class ConnectionPool {
         if (isGathering()) {
           http.checkBy(sentAt + HELD_INTERVAL);
           return;
+        } else if (!idle.isEmpty() && idle.peek().isSuperseded()) {
+          // The server closes it when its certificate ends, and a write that is sent at that moment would have an unknown outcome.
+          idle.peek().close();
         } else if (!idle.isEmpty()) {
           List<Exchange> taken = take();
           if (!taken.isEmpty()) {

@@ -159,6 +159,9 @@ public final class Failover {
 
   public synchronized String trouble() {
     String listed = causes.entrySet().stream().map(each -> each.getKey() + ": " + each.getValue().message()).collect(joining("; "));
-    return "no server is available: " + (causes.isEmpty() ? target().endpoint() + ": no answer in time" : listed);
+    // A server's refusal of the certificate may look like any broken connection.
+    ClientCertificate certificate = settings.certificate();
+    String expiry = certificate != null && certificate.hasExpired() ? "; " + certificate.complaint() : "";
+    return "no server is available: " + (causes.isEmpty() ? target().endpoint() + ": no answer in time" : listed) + expiry;
   }
 }

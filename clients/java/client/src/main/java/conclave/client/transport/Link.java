@@ -12,7 +12,6 @@ import java.nio.channels.SelectionKey;
 import java.nio.channels.SocketChannel;
 import java.nio.channels.UnsupportedAddressTypeException;
 import java.util.List;
-import javax.net.ssl.SSLContext;
 
 /** The bytes of one connection, with or without TLS. It finds the host and connects by itself, and never blocks. */
 final class Link {
@@ -27,7 +26,7 @@ final class Link {
   private final Http http;
   private final Endpoint endpoint;
   private final Host host;
-  private final LastGood<SSLContext> context;
+  private final LastGood<TlsContext> context;
   private Owner owner;
   private boolean asksForHttp2;
   /** This is null until the name has been looked up. */
@@ -39,6 +38,8 @@ final class Link {
   private SocketChannel channel;
   private SelectionKey key;
   private Tls tls;
+  /** This is null unless the link has presented a certificate from a file. */
+  private ClientCertificate certificate;
   private boolean isConnected;
   private boolean mayRead;
   private boolean hasReceived;
@@ -76,6 +77,15 @@ final class Link {
 
   boolean hasReceived() {
     return hasReceived;
+  }
+
+  boolean hasExpiredCertificate() {
+    return certificate != null && certificate.hasExpired();
+  }
+
+  /** Returns whether its certificate is about to end, while a new link would get another. */
+  boolean isSuperseded() {
+    return certificate != null && certificate.isOverdue() && !certificate.equals(http.settings.certificate());
   }
 
   /** The socket is read once for each call of this, so that a busy connection leaves time for the others. */
@@ -203,7 +213,9 @@ final class Link {
       }
     }
     if (context != null) {
-      tls = new Tls(http, this, context.get(), endpoint);
+      TlsContext current = context.get();
+      certificate = current.certificate();
+      tls = new Tls(http, this, current.ssl(), endpoint);
     }
     return true;
   }

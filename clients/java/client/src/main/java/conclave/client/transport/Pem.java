@@ -1,5 +1,7 @@
 package conclave.client.transport;
 
+import static conclave.client.runtime.Threads.LOG;
+import static java.lang.System.Logger.Level.WARNING;
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 
 import java.io.ByteArrayInputStream;
@@ -45,7 +47,8 @@ public final class Pem {
   private final Path certificate;
   private final Path keyFile;
   private Texts loaded;
-  private SSLContext context;
+  private TlsContext context;
+  private ClientCertificate reported;
   /** Making a context can take seconds in a busy JVM, but cannot hang. The previous certificate may no longer be accepted. */
   private volatile boolean isBuilding;
 
@@ -56,38 +59,56 @@ public final class Pem {
   }
 
   /** Each path may be null. Without a CA the JVM's trust store is used, and without a key file the key is beside the certificate. */
-  public static LastGood<SSLContext> context(Path ca, Path certificate, Path key) {
+  public static LastGood<TlsContext> context(Path ca, Path certificate, Path key) {
     if (key != null && certificate == null) {
       throw new IllegalArgumentException("a key needs its certificate: use certificate() of the builder, or set CONCLAVE_CERT");
     }
     if (ca == null && certificate == null) {
       try {
-        return LastGood.constant(SSLContext.getDefault());
+        return TlsContext.constant(SSLContext.getDefault());
       } catch (GeneralSecurityException error) {
         throw new IllegalArgumentException("cannot set up TLS: " + error, error);
       }
     }
     Pem files = new Pem(ca, certificate, key == null ? certificate : key);
-    return new LastGood<>(files.load(), files::load, () -> !files.isBuilding);
+    return new LastGood<>(files.load(), files::loadAndJudge, () -> !files.isBuilding);
+  }
+
+  /** Warns once of each overdue certificate. While the files are unusable, that is the last good one. */
+  private synchronized TlsContext loadAndJudge() {
+    try {
+      return load();
+    } finally {
+      ClientCertificate latest = context.certificate();
+      if (latest != null && latest.isOverdue() && !latest.equals(reported)) {
+        reported = latest;
+        LOG.log(WARNING, "Conclave: " + latest.complaint());
+      }
+    }
   }
 
   /** It compares the contents, because a time of change says nothing about a symbolic link that was swapped. */
-  private synchronized SSLContext load() {
+  private synchronized TlsContext load() {
     Texts texts = new Texts(read("the CA certificate", ca), read("the certificate", certificate), read("the key", keyFile));
     if (!texts.equals(loaded)) {
       try {
         isBuilding = true;
         SSLContext made = SSLContext.getInstance("TLS");
         made.init(certificate == null ? null : identity(texts), ca == null ? null : trust(texts), null);
-        context = made;
+        context = new TlsContext(made, certificate == null ? null : leafOf(texts));
         loaded = texts;
-      } catch (GeneralSecurityException error) {
+      } catch (IOException | GeneralSecurityException error) {
         throw new IllegalArgumentException("cannot set up TLS: " + error, error);
       } finally {
         isBuilding = false;
       }
     }
     return context;
+  }
+
+  private ClientCertificate leafOf(Texts texts) throws IOException, GeneralSecurityException {
+    X509Certificate leaf = (X509Certificate) certificates(texts.certificate()).getFirst();
+    return new ClientCertificate(certificate, leaf.getNotBefore().toInstant(), leaf.getNotAfter().toInstant());
   }
 
   private static String read(String what, Path file) {
