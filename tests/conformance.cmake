@@ -14,7 +14,7 @@ list(REMOVE_ITEM conformance_classes LongLinks)
 
 # CI has time for most of the suite only in Python with threads.
 # The other languages run these classes there, and some add one or two of their own.
-set(conformance_core Faults InnerLocks Primitives Results Sickness)
+set(conformance_core Faults InnerLocks Primitives Renewals Results Sickness)
 
 # conclave_conformance(NAME DRIVER [FLAGS flag ...] [ONLY class ...] [WITHOUT class ...]) adds the tests NAME.CLASS, and lists them in the variable NAME.
 # WITHOUT names the classes that have no scenario for this library.

@@ -25,6 +25,7 @@ from outages import Outages
 from prefetch import Prefetch
 from primitives import Primitives
 from refusals import Refusals
+from renewals import Renewals
 from results import Headers, Results
 from saved_settings import Settings
 from scenario import Judge
@@ -40,8 +41,8 @@ from harness import SKIPPED, suite
 
 __all__ = ["Addresses", "Causes", "Choice", "CutOffServer", "Deploys", "Families", "Faults", "Headers", "Histories", "InnerLocks", "Judge",
            "Keys", "Limits", "Links", "Logins", "LongLinks", "Names", "Obstacles", "Operators", "Outages", "Path", "Prefetch", "Primitives",
-           "Proxies", "Refusals", "Results", "Schedules", "Settings", "Sickness", "SlowServer", "Streams", "Throughput", "Tls", "Upgrade",
-           "Watches", "Workloads", "Zones"]
+           "Proxies", "Refusals", "Renewals", "Results", "Schedules", "Settings", "Sickness", "SlowServer", "Streams", "Throughput",
+           "Tls", "Upgrade", "Watches", "Workloads", "Zones"]
 
 
 def main():
@@ -62,7 +63,7 @@ def main():
         scenario.leave_out_unless_it_applies()
     if suite.OPTIONS.nginx:
         # These are about the servers' own certificates, names and addresses, which nginx hides.
-        hidden = [Addresses, Names, Settings, Tls, Workloads]
+        hidden = [Addresses, Names, Renewals, Settings, Tls, Workloads]
         # These send the largest requests, and by default nginx refuses a body above 1 MiB.
         too_large = [Links, LongLinks] if suite.OPTIONS.nginx == "defaults" else []
         for scenario in hidden + too_large:

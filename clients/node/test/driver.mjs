@@ -38,7 +38,7 @@ const aborted = signal => new Promise(resolve => (signal.aborted ? resolve() : s
 
 function report(name, error) {
   if (error instanceof NotAcquired) tell("not_acquired", name, { reason: error.reason });
-  else if (error instanceof ConclaveError) tell("failed", name, { reason: error.reason, kind: error.kind });
+  else if (error instanceof ConclaveError) tell("failed", name, { reason: error.reason, kind: error.kind, message: error.message });
   else throw error;
 }
 

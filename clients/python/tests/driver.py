@@ -99,7 +99,8 @@ def reporting_errors(name):
     except conclave.NotAcquired as error:
         tell("not_acquired", name, reason=error.reason)
     except conclave.Error as error:
-        tell("failed", name, reason=error.reason, kind=next(word for kind, word in KINDS.items() if isinstance(error, kind)))
+        tell("failed", name, reason=error.reason, message=str(error),
+             kind=next(word for kind, word in KINDS.items() if isinstance(error, kind)))
 
 
 async def hold(name, held, is_over, **fields):

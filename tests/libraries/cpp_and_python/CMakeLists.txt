@@ -57,7 +57,7 @@ foreach(interface ${interfaces})
   set_tests_properties(${tests} PROPERTIES WORKING_DIRECTORY ${python_client})
   # Both interfaces run on one engine, so CI repeats only a part with asyncio. It also leaves out the two heavy loads.
   foreach(test IN LISTS tests)
-    if(test MATCHES "\\.(Throughput|Zones)$" OR (interface STREQUAL asyncio AND NOT test MATCHES "\\.(Primitives|Watches)$"))
+    if(test MATCHES "\\.(Throughput|Zones)$" OR (interface STREQUAL asyncio AND NOT test MATCHES "\\.(Primitives|Renewals|Watches)$"))
       conclave_nightly_tests(${test})
     elseif(NOT test MATCHES "threads\\.(Faults|Primitives)$")
       conclave_long_tests(${test})

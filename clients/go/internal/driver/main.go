@@ -149,7 +149,7 @@ func report(name string, err error) {
 	case errors.Is(err, conclave.ErrNotAcquired):
 		tell("not_acquired", name, fields{"reason": conclave.Reason(err)})
 	case errors.As(err, &own):
-		tell("failed", name, fields{"reason": own.Reason, "kind": kinds[own.Kind]})
+		tell("failed", name, fields{"reason": own.Reason, "kind": kinds[own.Kind], "message": own.Error()})
 	default:
 		must(0, err)
 	}

@@ -636,7 +636,7 @@ final class Driver {
     }
     String kind = error instanceof RejectedException ? "rejected"
         : error instanceof NotAppliedException ? "not_applied" : error instanceof LostException ? "lost" : "unknown";
-    tell("failed", name, "reason", error.reason(), "kind", kind);
+    tell("failed", name, "reason", error.reason(), "kind", kind, "message", error.getMessage());
   }
 
   private static void tell(String event, String name, Object... fields) {
