@@ -64,7 +64,7 @@ void tell_failure(const std::string& name, const Error& error) {
                                                           {kOutcomeUnknown, "unknown"},
                                                           {kLost, "lost"},
                                                           {kCancelled, "not_applied"}};
-  tell("failed", name, {{"kind", kKinds.at(error.kind)}, {"reason", error.reason}});
+  tell("failed", name, {{"kind", kKinds.at(error.kind)}, {"reason", error.reason}, {"message", error.message}});
 }
 
 void tell_schedule(const ScheduleDescription& schedule) {
