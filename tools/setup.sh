@@ -346,6 +346,11 @@ case $purpose in
     unpack prometheus prometheus
     unpack kubernetes-client kubectl
     install_kubernetes_validate
+    # The libraries that HAProxy needs differ between Debian's releases.
+    mapfile -t libraries < <(apt-cache depends haproxy libopentracing-c-wrapper0 2> /dev/null |
+      awk '$1 == "Depends:" && $2 ~ /^lib(lua|opentracing|jemalloc)/ {print $2}')
+    unpack haproxy haproxy "${libraries[@]}"
+    unpack nginx nginx
     ;;
   fencing | frameworks)
     # Debian's package of PostgreSQL would start a service.
@@ -366,9 +371,4 @@ if [ "$purpose" = developer ]; then
   # For `make compare`. Erlang is unpacked too, because its package starts epmd.
   unpack rabbitmq-server rabbitmq-server \
     erlang-{asn1,base,crypto,eldap,inets,mnesia,os-mon,parsetools,public-key,runtime-tools,ssl,syntax-tools,tools,xmerl}
-  # For `make nightly ONLY=streams`. The libraries that HAProxy needs differ between Debian's releases.
-  mapfile -t libraries < <(apt-cache depends haproxy libopentracing-c-wrapper0 2> /dev/null |
-    awk '$1 == "Depends:" && $2 ~ /^lib(lua|opentracing|jemalloc)/ {print $2}')
-  unpack haproxy haproxy "${libraries[@]}"
-  unpack nginx nginx
 fi
