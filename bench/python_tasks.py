@@ -35,6 +35,7 @@ async def on_conclave(endpoints: str, queue: str, on_task: Callable[[], None]) -
         yield lambda: client.enqueue(queue, VALUE)
         client.drain()
         await working
+        await client.purge_queue(queue)
         await client.delete_queue(queue)
 
 
