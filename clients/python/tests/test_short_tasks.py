@@ -1,7 +1,9 @@
 """What must hold although enqueues and short tasks run as callbacks, and async functions start eagerly."""
 import asyncio
 import contextvars
+import gc
 import threading
+import weakref
 
 import pytest
 import uvloop
@@ -137,6 +139,18 @@ def test_tasks_begin_although_an_error_has_swallowed_the_filling_of_the_slots(si
     expect_line(caplog, "unexpected error")
 
 
+def test_no_timer_keeps_the_function_of_a_worker_that_has_ended(site):
+    def function(_):
+        client.drain()
+
+    reference = weakref.ref(function)
+    with conclave.connect(ttl=3600, timeout=3600) as client:
+        client.enqueue("q", "")
+        client.work("q", function)
+        del function
+        eventually(lambda: gc.collect() >= 0 and reference() is None)
+
+
 # ---- Async functions ----
 
 @LOOPS
@@ -201,7 +215,7 @@ async def test_functions_that_share_a_timer_are_all_cancelled_although_the_libra
     async with aio.connect(ttl=TTL) as client:
         await client.enqueue("q", "", name="short")
         working = asyncio.create_task(client.work("q", function, at_once=3))
-        await client.enqueue_many("q", ["", ""])
+        names = await client.enqueue_many("q", ["", ""])
         for _ in range(2):
             await begun.acquire()
         client.drain()
@@ -209,7 +223,7 @@ async def test_functions_that_share_a_timer_are_all_cancelled_although_the_libra
             for _ in range(2):
                 await asyncio.wait_for(cancelled.acquire(), LIMIT / 2)
         await working
-    assert [task.get("attempts", 0) for task in site.tasks("q") if task["task"] != "short"] == [0, 0]
+    assert {task["task"] for task in site.tasks("q")} - {"short"} == set(names)
 
 
 # ---- Enqueues ----
