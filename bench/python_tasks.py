@@ -18,21 +18,20 @@ import conclave
 
 PRODUCERS = 64
 HANDLERS = 64
-VALUE = b"v" * 64
-WAITING_MAX = 4096
 
 Enqueue = Callable[[], Awaitable[object]]
+OnTask = Callable[[], Awaitable[None]]
 
 
 @contextlib.asynccontextmanager
-async def on_conclave(endpoints: str, queue: str, on_task: Callable[[], None]) -> AsyncIterator[Enqueue]:
+async def on_conclave(endpoints: str, queue: str, value: bytes, on_task: OnTask) -> AsyncIterator[Enqueue]:
     async def handle(_: conclave.aio.Task) -> None:
-        on_task()
+        await on_task()
 
     async with conclave.aio.connect(endpoints) as client:
         await client.create_queue(queue)
         working = asyncio.create_task(client.work(queue, handle, at_once=HANDLERS))
-        yield lambda: client.enqueue(queue, VALUE)
+        yield lambda: client.enqueue(queue, value)
         client.drain()
         await working
         await client.purge_queue(queue)
@@ -40,13 +39,28 @@ async def on_conclave(endpoints: str, queue: str, on_task: Callable[[], None]) -
 
 
 @contextlib.asynccontextmanager
-async def on_rabbitmq(url: str, name: str, on_task: Callable[[], None]) -> AsyncIterator[Enqueue]:
+async def as_typed_jobs(endpoints: str, queue: str, value: bytes, on_task: OnTask) -> AsyncIterator[Enqueue]:
+    service, text = conclave.aio.Service(endpoints, at_once=HANDLERS), value.decode()
+
+    @service.job(queue, keep_result=5)
+    async def order(number: int, note: str) -> int:
+        await on_task()
+        return number + len(note)
+
+    async with service:
+        await service.wait_until_ready()
+        yield lambda: order.enqueue(7, text)
+        await service.client.purge_queue(queue)
+
+
+@contextlib.asynccontextmanager
+async def on_rabbitmq(url: str, name: str, value: bytes, on_task: OnTask) -> AsyncIterator[Enqueue]:
     # Only this half of the benchmark needs the package.
     aio_pika = importlib.import_module("aio_pika")
 
     async def handle(message: Any) -> None:
         async with message.process():
-            on_task()
+            await on_task()
 
     # RabbitMQ slows down a connection that publishes, so consumers get one of their own.
     async with await aio_pika.connect_robust(url) as publishing, await aio_pika.connect_robust(url) as consuming:
@@ -55,17 +69,19 @@ async def on_rabbitmq(url: str, name: str, on_task: Callable[[], None]) -> Async
         queue = await channel.declare_queue(name, durable=True, arguments={"x-queue-type": "quorum"})
         consumer = await queue.consume(handle)
         exchange = (await publishing.channel(publisher_confirms=True)).default_exchange
-        yield lambda: exchange.publish(aio_pika.Message(VALUE, delivery_mode=aio_pika.DeliveryMode.PERSISTENT), routing_key=name)
+        yield lambda: exchange.publish(aio_pika.Message(value, delivery_mode=aio_pika.DeliveryMode.PERSISTENT), routing_key=name)
         await queue.cancel(consumer)
         await queue.delete(if_unused=False, if_empty=False)
 
 
 async def measure(options: argparse.Namespace) -> dict[str, float]:
-    room = asyncio.Semaphore(WAITING_MAX)
+    room = asyncio.Semaphore(options.waiting_max)
     handled, is_over = 0, False
 
-    def on_task() -> None:
+    async def on_task() -> None:
         nonlocal handled
+        if options.handler_ms:
+            await asyncio.sleep(options.handler_ms / 1000)
         handled += 1
         room.release()
 
@@ -75,7 +91,8 @@ async def measure(options: argparse.Namespace) -> dict[str, float]:
             await enqueue()
 
     queue = f"bench-{secrets.token_hex(4)}"
-    system = on_rabbitmq(options.amqp, queue, on_task) if options.amqp else on_conclave(options.endpoints, queue, on_task)
+    start = on_rabbitmq if options.amqp else as_typed_jobs if options.typed else on_conclave
+    system = start(options.amqp or options.endpoints, queue, b"v" * options.value_bytes, on_task)
     async with system as enqueue, asyncio.TaskGroup() as producers:
         for _ in range(PRODUCERS):
             producers.create_task(produce())
@@ -94,6 +111,10 @@ def main() -> None:
     system.add_argument("--amqp", metavar="URL", help="a node of RabbitMQ, as amqp://USER:PASSWORD@HOST:PORT/")
     parser.add_argument("--seconds", type=float, default=5, help="the length of the measurement")
     parser.add_argument("--warm-up", type=float, default=1, help="the seconds of load before it")
+    parser.add_argument("--typed", action="store_true", help="on Conclave, runs a typed job whose results are kept, but not read")
+    parser.add_argument("--handler-ms", type=int, default=0, help="for how long each handler sleeps")
+    parser.add_argument("--value-bytes", type=int, default=64)
+    parser.add_argument("--waiting-max", type=int, default=4096, help="with 1, the rate is the inverse of a lone task's trip")
     print(json.dumps(asyncio.run(measure(parser.parse_args()))))
 
 

@@ -41,23 +41,41 @@ GO_ROWS = {
     "go-start": ("Go, inverse of the time from enqueue to start, at the leader", "leader", "-load starts"),
     "go-start-follower": ("Go, the same at a follower", "follower", "-load starts"),
 }
-ROWS = {row: title for row, (title, _, _) in GO_ROWS.items()} | {
-    "java-tasks": "Java, tasks",
-    "node-tasks": "Node.js, tasks",
-    "python-tasks": "Python with asyncio, tasks",
+# Each has its title, and the options that all three programs take.
+TASK_LOADS: dict[str, tuple[str, dict[str, object]]] = {
+    "tasks": ("tasks", {}),
+    "1ms": ("handlers of 1 ms", {"handler-ms": 1}),
+    "100ms": ("handlers of 100 ms", {"handler-ms": 100, "waiting-max": 256}),
+    "16k": ("values of 16 KiB", {"value-bytes": 16384, "waiting-max": 1024}),
+    "lone": ("one task at a time", {"waiting-max": 1}),
 }
+LANGUAGES = {"java": "Java", "node": "Node.js", "python": "Python with asyncio"}
+OTHER_ROWS: dict[str, tuple[str, dict[str, object]]] = {
+    **{f"{language}-{load}": (f"{name}, {title}", options)
+       for language, name in LANGUAGES.items() for load, (title, options) in TASK_LOADS.items()},
+    "java-executor": ("Java, tasks on the program's executor", {"own-executor": "true"}),
+    "python-jobs": ("Python with asyncio, typed jobs with results", {}),
+    "python-thread-jobs": ("Python with threads, typed jobs with results", {}),
+}
+ROWS = {row: title for row, (title, *_) in (GO_ROWS | OTHER_ROWS).items()}
 JAVA_WARM_UP_SECONDS = 12
 
 
-def start_java(stack: contextlib.ExitStack, checkout: pathlib.Path, endpoints: str, seconds: int) -> Side:
-    """The JVM must stay warm, so one process serves all rounds."""
+@functools.cache
+def java_class_path(checkout: pathlib.Path) -> str:
     jars, classes = BUILD / "jars", BUILD / f"java-{checkout.name}"
     run(["mvn", "--quiet", "--batch-mode", "--file", str(ROOT / "bench/java/pom.xml"), "dependency:copy-dependencies",
          f"-DoutputDirectory={jars}"], 1200)
     sources = [path for path in (checkout / "clients/java/client/src/main").rglob("*.java") if path.name != "module-info.java"]
     run(["javac", "-proc:none", "-cp", f"{jars}/*", "-d", str(classes), *map(str, [*ROOT.glob("bench/java/*.java"), *sources])], 600)
-    program = stack.enter_context(subprocess.Popen(["java", "-cp", f"{classes}:{jars}/*", "Bench", endpoints, "tasks"],
-                                                   stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+    return f"{classes}:{jars}/*"
+
+
+def start_java(stack: contextlib.ExitStack, checkout: pathlib.Path, endpoints: str, seconds: int, load: dict[str, object]) -> Side:
+    """The JVM must stay warm, so one process serves all rounds."""
+    properties = [f"-D{name}={value}" for name, value in load.items()]
+    command = ["java", *properties, "-cp", java_class_path(checkout), "Bench", endpoints, "tasks"]
+    program = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
 
     def measure_for(length: int) -> dict[str, float]:
         assert program.stdin and program.stdout
@@ -71,15 +89,25 @@ def start_java(stack: contextlib.ExitStack, checkout: pathlib.Path, endpoints: s
 
 def side_of(stack: contextlib.ExitStack, row: str, checkout: pathlib.Path, servers: cluster.Cluster, seconds: int) -> Side:
     pids, limit = [each.pid for each in servers.servers], seconds * 10 + 120
-    if row == "java-tasks":
-        return start_java(stack, checkout, servers.endpoints, seconds)
-    if row == "python-tasks":
-        command = [sys.executable, str(ROOT / "bench/python_tasks.py"), "--seconds", str(seconds), "--endpoints", servers.endpoints]
+    load = OTHER_ROWS[row][1] if row in OTHER_ROWS else {}
+    load_flags = [f"--{name}={value}" for name, value in load.items()]
+    if row.startswith("java-"):
+        return start_java(stack, checkout, servers.endpoints, seconds, load)
+    if row.startswith("python-"):
+        program = "python_thread_jobs.py" if row == "python-thread-jobs" else "python_tasks.py"
+        # Without -P, the link to today's library beside the program would come before PYTHONPATH.
+        command = [sys.executable, "-P", str(ROOT / "bench" / program), "--seconds", str(seconds), "--endpoints", servers.endpoints,
+                   *load_flags, *(["--typed"] if row == "python-jobs" else [])]
         environment = os.environ | {"PYTHONPATH": str(checkout / "clients/python/src")}
-        return lambda: {"per_second": last_json(command, limit, environment)["tasks_per_second"]}
-    if row == "node-tasks":
+
+        def measure() -> dict[str, float]:
+            figures = last_json(command, limit, environment)
+            return {"per_second": figures["tasks_per_second"], "program_us": figures["cpu_microseconds_per_task"]}
+
+        return measure
+    if row.startswith("node-"):
         command = ["node", str(ROOT / "bench/node/bench.mjs"), "--packages", node_packages(checkout), "--seconds", str(seconds),
-                   "--load", "tasks", *Servers(servers.endpoints, pids).node_flags()]
+                   "--load", "tasks", *load_flags, *Servers(servers.endpoints, pids).node_flags()]
     else:
         _, given, flags = GO_ROWS[row]
         leader = servers.leader().endpoint

@@ -16,14 +16,19 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Semaphore;
 
-/** The load of bench/go/tasks.go. Each producer waits for the acknowledgement of one task before it adds the next. */
+/**
+ * The load of bench/go/tasks.go. Each producer waits for the acknowledgement of one task before it adds the next.
+ *
+ * <p>System properties vary it. Of those, handler-ms and own-executor are only for Conclave.
+ */
 final class Tasks {
   private static final String QUEUE = "bench";
   private static final int HANDLERS = 64;
-  private static final int WAITING_MAX = 4096;
+  private static final int WAITING_MAX = Integer.getInteger("waiting-max", 4096);
+  private static final int HANDLER_MS = Integer.getInteger("handler-ms", 0);
   /** RabbitMQ's manual recommends a prefetch of 100 to 300. */
   private static final int PREFETCH = 256;
-  private static final byte[] VALUE = new byte[64];
+  private static final byte[] VALUE = new byte[Integer.getInteger("value-bytes", 64)];
   private static final Semaphore ROOM = new Semaphore(WAITING_MAX);
 
   static void awaitAllHandled() {
@@ -33,7 +38,13 @@ final class Tasks {
 
   static Bench.Step ofConclave(String endpoints) {
     ConclaveClient client = ConclaveClient.connect(endpoints);
-    client.work(QUEUE, QueueOptions.defaults().atOnce(HANDLERS), task -> ROOM.release());
+    QueueOptions options = QueueOptions.defaults().atOnce(HANDLERS);
+    client.work(QUEUE, Boolean.getBoolean("own-executor") ? options.executor(Executors.newFixedThreadPool(HANDLERS)) : options, task -> {
+      if (HANDLER_MS > 0) {
+        Thread.sleep(HANDLER_MS);
+      }
+      ROOM.release();
+    });
     return name -> {
       ROOM.acquire();
       client.enqueue(QUEUE, NewTask.of(Bytes.of(VALUE)));

@@ -14,6 +14,10 @@ const { values: options } = parseArgs({
     endpoints: { type: "string", default: "127.0.0.1:2379" },
     pids: { type: "string", default: "" }, // the servers' processes on this Linux machine, whose CPU time is then reported
     seconds: { type: "string", default: "3" },
+    // These three are for tasks. If only one may wait, the rate is the inverse of a lone task's trip.
+    "handler-ms": { type: "string", default: "0" },
+    "value-bytes": { type: "string", default: "64" },
+    "waiting-max": { type: "string", default: "4096" },
   },
 });
 const require = createRequire(resolve(options.packages, "package.json"));
@@ -21,10 +25,11 @@ const require = createRequire(resolve(options.packages, "package.json"));
 const HOLDERS = 64;
 const PRODUCERS = 64;
 const HANDLERS = 64;
-const WAITING_MAX = 4096;
+const HANDLER_MS = Number(options["handler-ms"]);
+const WAITING_MAX = Number(options["waiting-max"]);
 // V8 needs this long to compile the hot code.
 const WARM_UP_MS = 3000;
-const DATA = { value: "v".repeat(64) };
+const DATA = { value: "v".repeat(options["value-bytes"]) };
 const QUEUE = `bench-${Date.now()}`;
 
 /** The pairs of lock and release, or the tasks that were handled. */
@@ -75,6 +80,7 @@ let enqueued = 0;
 const pausedProducers = [];
 
 async function onTask() {
+  if (HANDLER_MS) await sleep(HANDLER_MS);
   operations++;
   pausedProducers.shift()?.();
 }
