@@ -98,7 +98,8 @@ class Setup(unittest.TestCase):
         self.assertIn("out of date", self.run_setup("package", code=1))
 
     def test_other_servers_are_fetched_only_for_all_tests(self):
-        for purpose, wanted in ("server", []), ("test", []), ("all", ["etcd-server", "prometheus", "kubernetes-client", "haproxy", "nginx"]):
+        others = ["etcd-server", "prometheus", "kubernetes-client", "haproxy", "nginx"]
+        for purpose, wanted in ("server", []), ("test", []), ("all", others):
             self.run_setup(purpose)
             self.assertEqual([call[-1] for call in self.calls if call[0] == "download"], wanted)
 

@@ -13,10 +13,8 @@ import time
 import unittest
 import urllib.request
 
-import balancers
-
 import conclave
-from harness import GIVEN_ADDRESSES_ONLY, suite
+from harness import GIVEN_ADDRESSES_ONLY, balancers, suite
 from harness.suite import OPTIONS
 from harness.wait import wait_until
 

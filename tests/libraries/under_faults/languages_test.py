@@ -47,11 +47,10 @@ import sys
 import threading
 import time
 
-import balancers
 from fenced_resource import Resource, check_the_judge, serving
 
 import conclave
-from harness import GIVEN_ADDRESSES_ONLY, HOST, ROOT, SKIPPED, cluster, current_go
+from harness import GIVEN_ADDRESSES_ONLY, HOST, ROOT, SKIPPED, balancers, cluster, current_go
 from harness.calls import call, decoded
 from harness.child import Child
 from harness.link import Link

@@ -1,16 +1,13 @@
 """What the tests of certificates share: one server that is started again with other flags, and the CA of a mesh."""
 import contextlib
-import sys
 
-from harness import HOST, ROOT, cluster
+from harness import HOST, cluster
+from harness.advice import Advice
 from harness.calls import fetch
 from harness.codes import OK
 from harness.exposed import admin_socket
 from harness.shell import CONCLAVE, wait_until
 from harness.workloads import WorkloadAuthority
-
-sys.path.append(str(ROOT / "tests/server/operations"))
-from advice import Advice  # noqa: E402
 
 WORKLOAD = "spiffe://corp.example/ns/payments/sa/checkout"
 PASSWORD = "a long enough password"

@@ -9,14 +9,11 @@ import sys
 
 from mesh import PASSWORD, WORKLOAD, Mesh, showing
 
-from harness import HOST, ROOT, SKIPPED, cluster, suite
+from harness import HOST, ROOT, SKIPPED, balancers, cluster, suite
 from harness.calls import encoded
 from harness.codes import OK, PERMISSION, UNAVAILABLE
 from harness.exposed import enter_own_network
 from harness.shell import CONCLAVE
-
-sys.path.append(str(ROOT / "tests/libraries/under_faults"))
-import balancers  # noqa: E402
 
 CALLERS = "anonymous", "password", "certificate", "workload"
 READABLE_KEYS = {"all": ["payments/key", "search/key"], "user": ["payments/key"], "none": []}

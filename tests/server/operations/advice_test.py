@@ -14,9 +14,8 @@ import tarfile
 import time
 import unittest
 
-from advice import Advice
-
 from harness import HOST, ROOT, cluster, suite
+from harness.advice import Advice
 from harness.calls import Refused, call, encoded
 from harness.child import Child
 from harness.codes import FALSE, UNAVAILABLE

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Fails if a finding has a command in docs/operate/on-call.md, and no test named test_advice_for_FINDING (see advice.py)."""
+"""Fails if a finding has a command in docs/operate/on-call.md, and no test named test_advice_for_FINDING (see harness.advice)."""
 import pathlib
 import re
 import sys

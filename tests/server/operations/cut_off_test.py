@@ -8,9 +8,8 @@ import os
 import re
 import unittest
 
-from advice import Advice
-
 from harness import suite
+from harness.advice import Advice
 from harness.codes import UNAVAILABLE
 from harness.proxy import Proxy, peer_proxy
 

@@ -7,9 +7,8 @@ import json
 import shutil
 import ssl
 
-from advice import Advice
-
 from harness import cluster, suite
+from harness.advice import Advice
 from harness.calls import encoded, fetch
 from harness.codes import FALSE, PERMISSION, USAGE
 from harness.exposed import ExposedCluster, admin_socket, enter_own_network

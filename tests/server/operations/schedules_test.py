@@ -5,9 +5,8 @@ schedules_test.py [--conclave BINARY] [unittest's arguments]
 """
 import time
 
-from advice import Advice
-
 from harness import suite
+from harness.advice import Advice
 from harness.shell import wait_until
 
 

@@ -6,9 +6,8 @@ spares_test.py [--conclave BINARY] [unittest's arguments]
 import re
 import signal
 
-from advice import Advice
-
 from harness import HOST, suite
+from harness.advice import Advice
 from harness.calls import metrics
 from harness.codes import FALSE, NOT_ACQUIRED, OK, USAGE
 from harness.shell import CONCLAVE, wait_until
