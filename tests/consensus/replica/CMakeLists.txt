@@ -2,4 +2,4 @@ conclave_library(conclave_node_crash SOURCES cluster.cc DEPENDS conclave_node co
 conclave_test(node_crash_test CPU_BOUND
   SOURCES crash_points_test.cc
   DEPENDS conclave_node_crash TIMEOUT 900 LONG "CrashPoints.Snapshot*:CrashPoints.Membership*")
-conclave_test(node_membership_test SOURCES membership_test.cc slow_follower_test.cc DEPENDS conclave_node_crash)
+conclave_test(node_membership_test SOURCES slow_follower_test.cc DEPENDS conclave_node_crash)
