@@ -65,7 +65,11 @@ class Redirects(shell.Shell):
         self.conclave("schedule", "create", "mail/daily", "@daily", "--queue", "mail", "--value", "private")
         self.conclave("schedule", "set", "mail/daily", "--queue", "shop/daily", *SHOP)
         self.conclave("role", "grant", "shop", "write", "mail/")
-        self.refusal("schedule", "run", "mail/daily", *SHOP, code=PERMISSION)
+        self.assertIn("if that queue's readers should get the value", self.refusal("schedule", "run", "mail/daily", *SHOP, code=PERMISSION))
+        # An operator who has just revoked a permission must not be told to undo its effect.
+        warning = self.remarks("role", "revoke", "shop", "mail/")
+        self.assertIn("suspended, because the user who chose their queue may not read them: mail/daily", warning)
+        self.assertNotIn("--take-over", warning)
         self.assertIn("'shop', who chose that queue, may not read", self.remarks("schedules", "mail/daily"))
         self.assertIn("schedule_blocked", [finding["name"] for finding in self.json("doctor", code=FALSE)["findings"]])
         self.conclave("schedule", "set", "--take-over", "mail/daily")

@@ -54,9 +54,18 @@ void warn_of_stopped_schedules(Endpoints& cluster) {
   v1::ListSchedules request;
   request.set_only_troubled(true);
   std::vector<std::string> stopped;
+  std::vector<std::string> suspended;
   for_each_schedule(cluster, request, [&](const v1::ScheduleDescription& schedule) {
-    if (schedule.obstacle() == v1::SkippedRuns::NO_PERMISSION) stopped.push_back(schedule.name());
+    if (schedule.obstacle() != v1::SkippedRuns::NO_PERMISSION) return;
+    (schedule.is_suspended() ? suspended : stopped).push_back(schedule.name());
   });
+  // Taking such a schedule over would send its value on to the user who has just lost the permission.
+  if (!suspended.empty()) {
+    print_progress(
+        fmt::format("warning: these schedules are suspended, because the user who chose their queue may not read "
+                    "them: {}. `conclave doctor` names the queues. Check who reads those before you let them run again",
+                    some_of(suspended)));
+  }
   if (stopped.empty()) return;
   print_progress(fmt::format(
       "warning: {} cannot run, because a permission is missing. Run `conclave schedule set --take-over {}`{}",

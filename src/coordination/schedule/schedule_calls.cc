@@ -369,8 +369,8 @@ class RunScheduleCall final : public ScheduleCall<v1::RunSchedule> {
   [[nodiscard]] bool check_no_obstacle(const ScheduleDefinition& definition) {
     if (is_suspended(host().backend(), name(), definition)) {
       return refuse({GrpcCode::kPermissionDenied, reason::kPermissionDenied,
-                     "the user who chose the schedule's queue may not read its value; a user who may read it can run "
-                     "`conclave schedule set --take-over`"});
+                     "the user who chose the schedule's queue may not read its value. Give it another queue or, if "
+                     "that queue's readers should get the value, run `conclave schedule set --take-over`"});
     }
     if (!may_fire(host().backend(), name(), definition)) {
       return refuse({GrpcCode::kPermissionDenied, reason::kPermissionDenied,
