@@ -4,6 +4,7 @@
 workloads.py [--conclave BINARY]
 """
 import shutil
+import subprocess
 import sys
 
 from anonymous_clients import expect_refusal_to_start
@@ -46,8 +47,10 @@ def run(options):
         third.start()
         wait_until("it names the step", lambda: STEP in third.log.read_text(), 60)
         assert fetch(third, "/readyz").status == 503
+        doctor = [old, "doctor", "-o", "json", "--endpoints", first.endpoint, *cluster.client_arguments()]
+        wait_until("the old leader names it", lambda: b"clients_refused" in subprocess.run(doctor, capture_output=True).stdout, 60)
         expect(old, first, "kv", "get", "payments/key", *pod, says="value")
-        print("a new server with an empty directory stays unready", flush=True)
+        print("a new server with an empty directory stays unready, and doctor says so", flush=True)
 
         password = cluster.directory / "root.txt"
         password.write_text("a long root password\n")
