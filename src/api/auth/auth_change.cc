@@ -9,6 +9,7 @@
 #include "access/passwords.h"
 #include "api/auth/rules_change_call.h"
 #include "api/call/logins.h"
+#include "api/gate/connection_rights.h"
 #include "base/assert.h"
 #include "base/base64.h"
 #include "conclave/v1/auth.pb.h"
@@ -115,6 +116,11 @@ class TypedAuthChangeCall final : public AuthChangeCall {
                   "certificate of --client-ca. Give the clients such certificates first, or start the servers with "
                   "--allow-anonymous instead of --client-ca to let everybody read and write");
     }
+    if (std::is_same_v<Request, pb::AuthDisableRequest> && would_shut_out_workloads()) {
+      return fail(keyspace::GrpcCode::kFailedPrecondition,
+                  "without access control this server would refuse all workloads, and some users are workloads. To "
+                  "disable it all the same, add `--endpoints unix:DATA_DIRECTORY/admin` on a server's machine");
+    }
     if constexpr (requires { request_.hashedpassword(); }) {
       if (request_.password().empty() && !request_.hashedpassword().empty())
         return accept_password_hash(request_.hashedpassword());
@@ -124,6 +130,10 @@ class TypedAuthChangeCall final : public AuthChangeCall {
     } else {
       read();
     }
+  }
+  [[nodiscard]] bool would_shut_out_workloads() {
+    return context().options().access.refuses_anonymous && rules().enabled() &&
+           !is_on_admin_socket(wire().identity()) && !trust_domains_of_users(rules()).empty();
   }
   void plan(Change& change) override {
     if (const ErrorId error = apply(change, request_); error != ErrorId::kNone) fail(error);

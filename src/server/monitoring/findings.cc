@@ -563,7 +563,8 @@ class Diagnosis {
       if (names.empty()) continue;
       add_finding(kWarning, "clients_refused",
                   fmt::format("{} are refused by {}: they must be users, but access control is off", who, names),
-                  "Add them as users, give the other clients users too, and run `conclave auth init`.");
+                  "Add them as users, give the other clients users too, and run `conclave auth init`, or `auth enable` "
+                  "if root exists.");
     }
   }
 
@@ -582,7 +583,7 @@ class Diagnosis {
                             "{} from {}, {} ago",
                             latest->name(), latest->condition().unchecked_login_from(), format_period(seconds)),
                 "Every client may read and write everything. Add the users and roles, also after a restore of a backup "
-                "from before them, and run `conclave auth init`.");
+                "from before them, and run `conclave auth init`, or `auth enable` if root exists.");
   }
 
   void check_workload_cas() {

@@ -10,7 +10,7 @@ from mesh import PASSWORD, WORKLOAD, Mesh, showing
 
 from harness import suite
 from harness.calls import encoded, fetch
-from harness.codes import PERMISSION, USAGE
+from harness.codes import FALSE, PERMISSION, USAGE
 from harness.shell import CONCLAVE
 
 NEW_PASSWORD = "--new-password-file password"
@@ -38,11 +38,13 @@ class AccessOff(Mesh):
         self.assertIn("behind a proxy needs a login", answer.text)
         self.assertIn("behind a proxy", self.findings()["clients_refused"]["text"])
 
-    def test_disabling_access_control_ends_a_workloads_watch(self):
+    def test_only_the_admin_socket_disables_access_control_under_workloads_and_that_ends_their_watches(self):
         self.restart(*self.client_ca, *self.workload_ca)
         self.enable_access_control(WORKLOAD)
         watch = self.start("kv", "watch", "payments/key", *showing(self.mesh.issue("pod", [WORKLOAD])))
         watch.wait_until("it watches", lambda: self.admin("kv", "put", "payments/key", "before") and "before" in watch.output())
+        root = showing(self.client_certificate("root"))
+        self.assertIn("would refuse all workloads", self.refusal("auth", "disable", *root, code=FALSE))
         self.admin("auth", "disable")
         self.admin("kv", "put", "payments/key", "afterwards")
         self.assertEqual(watch.wait(), PERMISSION)
