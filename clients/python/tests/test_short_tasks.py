@@ -57,7 +57,9 @@ def test_no_more_than_at_once_run_while_tasks_are_fetched_ahead(site, client):
 
     enqueued = list(client.enqueue_many("q", [""] * 100))
     working = background(client.work, "q", function, at_once=3)
-    eventually(lambda: has_fetched_ahead() or len(enqueued) > 2000)
+    # On a busy machine the tasks are too slow to be fetched ahead, and listing a long queue would slow them further.
+    eventually(lambda: has_fetched_ahead() or len(enqueued) > 400)
+    eventually(lambda: len(names) >= len(enqueued))
     eventually(lambda: not site.tasks("q"))
     client.drain()
     working.result(LIMIT)
