@@ -99,7 +99,8 @@ bool may_have_such_clients(const keyspace::Keyspace& keyspace, uint64_t feature_
 std::string_view step_for_shut_out_clients(const PortRules& port) {
   if (port.workloads_need_access_control()) {
     return "A workload's certificate now only names a user. While the earlier release runs, add the workloads as "
-           "users and run `conclave auth init`. If no workload connects, start without --workload-ca until then";
+           "users, give the other clients users too, and run `conclave auth init`. If no workload connects, start "
+           "without --workload-ca until then";
   }
   return "Beyond loopback, a caller needs a login or a certificate. To go on serving everybody, set "
          "CONCLAVE_ALLOW_ANONYMOUS=true in the environment of every server, which earlier releases ignore. Remove it "

@@ -553,8 +553,9 @@ class Diagnosis {
     if (const std::string names = names_of_servers(&v1::ServerCondition::refuses_all_clients); !names.empty()) {
       add_finding(kWarning, "clients_refused",
                   fmt::format("all clients of {} are refused: they need a login, but access control is off", names),
-                  "On a server's machine, run `conclave auth init --endpoints unix:DATA_DIRECTORY/admin`. Or start "
-                  "the servers with --client-ca, or with --allow-anonymous to let everybody read and write.");
+                  "On a server's machine, run `conclave auth init --endpoints unix:DATA_DIRECTORY/admin`, or "
+                  "`auth enable` there if root exists. Or start the servers with --client-ca, or with "
+                  "--allow-anonymous to let everybody read and write.");
     }
     for (const auto& [who, is_refused] :
          {std::pair("workloads", &v1::ServerCondition::refuses_workloads),

@@ -56,7 +56,7 @@ class AccessOff(Mesh):
         self.stop_as_earlier_release()
         self.launch(*self.client_ca, *self.workload_ca)
         self.assertEqual(self.server.process.wait(timeout=60), USAGE)
-        self.assertIn("add the workloads as users and run `conclave auth init`", self.server.log_tail())
+        self.assertIn("give the other clients users too, and run `conclave auth init`", self.server.log_tail())
 
     def test_advice_for_logins_unchecked_after_a_restore(self):
         self.restart()
