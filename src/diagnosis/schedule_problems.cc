@@ -20,14 +20,16 @@ Problem blocked_schedule_problem(const v1::ScheduleDescription& schedule) {
         why = fmt::format("'{}', who chose that queue, may not read the schedule's value", schedule.queue_setter());
         remedy = fmt::format(
             "If the readers of that queue should get the value, run this as a user who may read below {} and write "
-            "below {}: `conclave schedule set --take-over {}`.",
-            shell_quote(schedule.name() + '/'), shell_quote(queue + '/'), name);
+            "below {}: `conclave schedule set --take-over --queue={} {}`.",
+            shell_quote(schedule.name() + '/'), shell_quote(queue + '/'), shell_quote(queue), name);
         break;
       }
       why = schedule.creator().empty() ? "it has no creator, and its queue is in another namespace"
                                        : fmt::format("its creator '{}' may not write there", schedule.creator());
-      remedy = fmt::format("As a user who may write below {}: `conclave schedule set --take-over {}`.",
-                           shell_quote(queue + '/'), name);
+      remedy = fmt::format(
+          "If the readers of that queue should get the schedule's value, run this as a user who may write below {}: "
+          "`conclave schedule set --take-over {}`.",
+          shell_quote(queue + '/'), name);
       break;
     case v1::SkippedRuns::NO_SPACE:
       remedy = "Delete keys, or raise the quota. `conclave kv usage` shows what uses the space.";

@@ -57,14 +57,28 @@ class Redirects(shell.Shell):
         status = self.json("queue", "status", "mail")["queue"]
         self.assertEqual((status["waiting"], status["on_dead_setter"]), ("1", "shop"))
 
+    def test_a_restore_of_a_deleted_queue_names_a_users_on_dead_and_leaves_it_out(self) -> None:
+        self.conclave("queue", "set", "mail", "--on-dead", "shop/failures", *SHOP)
+        self.conclave("queue", "put", "mail", "value", "--task", "saved")
+        self.conclave("snapshot", "save", "backup.db")
+        self.conclave("role", "revoke", "shop", "mail/")
+        self.conclave("queue", "cancel", "mail", "saved")
+        self.conclave("queue", "delete", "mail")
+        self.assertIn("set by 'shop', and is not restored", self.conclave("kv", "restore", "backup.db", "mail/", "--tasks", "--yes"))
+        self.conclave("queue", "resume", "mail")
+        self.let_die("later")
+        self.assertEqual(self.json("queue", "status", "mail", code=FALSE)["queue"]["dead"], "1")
+        self.assertEqual(self.json("queue", "status", "shop/failures")["queue"]["waiting"], "0")
+
     def test_a_namespace_around_one_queue_says_that_it_suspends_on_dead(self) -> None:
         self.conclave("queue", "set", "mail", "--on-dead", "team/failures")
-        self.assertIn("different namespaces", self.remarks("namespace", "create", "team"))
+        self.conclave("queue", "create", "orders", "--on-dead", "team/failures")
+        self.assertEqual(self.remarks("namespace", "create", "team").count("different namespaces"), 2)
 
     def test_a_schedule_names_the_user_who_may_no_longer_read_it(self) -> None:
         self.conclave("schedule", "create", "mail/daily", "@daily", "--queue", "mail", "--value", "private")
         self.conclave("schedule", "set", "mail/daily", "--queue", "shop/daily", *SHOP)
-        self.conclave("role", "grant", "shop", "write", "mail/")
+        self.assertIn("suspended", self.remarks("role", "grant", "shop", "write", "mail/"))
         self.assertIn("if that queue's readers should get the value", self.refusal("schedule", "run", "mail/daily", *SHOP, code=PERMISSION))
         # An operator who has just revoked a permission must not be told to undo its effect.
         warning = self.remarks("role", "revoke", "shop", "mail/")
@@ -72,7 +86,7 @@ class Redirects(shell.Shell):
         self.assertNotIn("--take-over", warning)
         self.assertIn("'shop', who chose that queue, may not read", self.remarks("schedules", "mail/daily"))
         self.assertIn("schedule_blocked", [finding["name"] for finding in self.json("doctor", code=FALSE)["findings"]])
-        self.conclave("schedule", "set", "--take-over", "mail/daily")
+        self.conclave("schedule", "set", "--take-over", "--queue=shop/daily", "mail/daily")
         self.conclave("schedule", "run", "mail/daily")
 
     def test_the_history_of_a_parent_lacks_the_error_of_its_child(self) -> None:

@@ -304,7 +304,6 @@ TEST_F(Redirects, OnDeadFromATimeWithoutAccessControlGoesOnUntilAReaderAdoptsIt)
   succeed("ann", "Queues/Update", "name: 's/mail' settings { on_dead: 'o/wholes' }");
   revoke("ann", "s");
   call_expecting_ok("root", "/etcdserverpb.Auth/AuthDisable", "");
-  EXPECT_EQ(finding_of_queue(), "");
   succeed("", "Queues/Update", kSendToBob);
   call_expecting_ok("", "/etcdserverpb.Auth/AuthEnable", "");
   for (const char* const user : {"root", "bob"}) log_in(user);
@@ -399,13 +398,38 @@ TEST_F(Redirects, AScheduleIsSuspendedOnceItsSetterMayNotReadIt) {
   EXPECT_EQ(schedule().last_skip_cause(), v1::SkippedRuns::NO_PERMISSION);
   const v1::Finding finding = diagnosis::schedule_problems(schedule()).at(0).finding();
   EXPECT_TRUE(finding.text().contains("'bob', who chose that queue"));
-  EXPECT_TRUE(finding.what_to_do().contains("`conclave schedule set --take-over s/tick`"));
+  EXPECT_TRUE(finding.what_to_do().contains("`conclave schedule set --take-over --queue=o/mine s/tick`"));
   EXPECT_EQ(ask("bob", "Schedules/Run", "name: 's/tick'"), "PERMISSION_DENIED");
   EXPECT_EQ(change_schedule("bob", "take_over: true"), "PERMISSION_DENIED");
   EXPECT_EQ(change_schedule("bob", "settings { queue: 'o/mine' }"), "OK");
   EXPECT_EQ(change_schedule("ann", "settings { value: 'newer SECRET' }"), "OK");
   EXPECT_FALSE(fires());
-  EXPECT_EQ(change_schedule("ann", "take_over: true"), "OK");
+  EXPECT_EQ(change_schedule("ann", "take_over: true"), "PERMISSION_DENIED");
+  EXPECT_EQ(change_schedule("ann", "take_over: true settings { queue: 'o/mine' }"), "OK");
+  EXPECT_TRUE(fires());
+}
+
+TEST_F(Redirects, ATakeoverDoesNotApproveTheQueueThatAWriterChose) {
+  grant("bob", "s", "WRITE");
+  create_schedule("ann");
+  EXPECT_EQ(change_schedule("bob", "settings { queue: 'o/mine' value: 'his own' }"), "OK");
+  EXPECT_EQ(change_schedule("root", "take_over: true"), "OK");
+  EXPECT_EQ(change_schedule("root", "settings { value: 'SECRET' }"), "PERMISSION_DENIED");
+  EXPECT_TRUE(fires());
+}
+
+TEST_F(Redirects, SuspensionsLastWhileAccessControlIsOff) {
+  grant("bob", "s");
+  create_schedule("ann");
+  succeed("bob", "Queues/Update", kSendToBob);
+  EXPECT_EQ(change_schedule("bob", "settings { queue: 'o/mine' }"), "OK");
+  revoke("bob", "s");
+  call_expecting_ok("root", "/etcdserverpb.Auth/AuthDisable", "");
+  EXPECT_FALSE(fires());
+  EXPECT_EQ(queue_named("s/mail").on_dead_suspension(), v1::QueueDescription::NO_PERMISSION);
+  succeed("", "Queues/Update", kSendToBob);
+  EXPECT_EQ(change_schedule("", "settings { queue: 'o/mine' }"), "OK");
+  EXPECT_EQ(finding_of_queue(), "");
   EXPECT_TRUE(fires());
 }
 

@@ -324,6 +324,7 @@ bool SessionsHost::may_work(SessionId session, ByteView name) {
 }
 
 bool SessionsHost::may_put_tasks(std::string_view user, ByteView queue) const {
+  if (!has_access_control()) return true;
   access::Check check = check_user(user);
   return check.require_write_below(queue).allows() &&
          (check.rights() == nullptr || !check.rights()->is_namespace_closed);
@@ -334,8 +335,11 @@ bool SessionsHost::has_access_control() const {
 }
 
 access::Check SessionsHost::check_user(std::string_view user) const {
-  if (!has_access_control()) return {};
-  return {context_.keyspace().tables(), context_.gate().rules().rights(user)};
+  // The users count even while access control is off. Otherwise a revoked user would get the copies that are made
+  // during a repair, and could read them after it.
+  const access::Rules& rules = context_.gate().rules();
+  if (!rules.enabled() && rules.user(access::kRoot) == nullptr) return {};
+  return {context_.keyspace().tables(), rules.rights(user)};
 }
 
 // ---- The remaining functions of SessionsBackend ----

@@ -630,9 +630,10 @@ void warn_of_suspended_on_dead(Endpoints& cluster) {
   std::erase_if(queues->entries, [](const v1::QueueDescription& queue) {
     return queue.on_dead_suspension() == v1::QueueDescription::NOT_SUSPENDED;
   });
-  if (queues->entries.empty()) return;
-  print_progress(fmt::format("warning: {}{}", escape_controls(describe_suspended_on_dead(queues->entries.front())),
-                             queues->entries.size() > 1 ? " `conclave doctor` names other such queues." : ""));
+  constexpr size_t kNamedMax = 100;
+  for (size_t i = 0; i < std::min(queues->entries.size(), kNamedMax); ++i)
+    print_progress("warning: " + escape_controls(describe_suspended_on_dead(queues->entries[i])));
+  if (queues->entries.size() > kNamedMax) print_progress("`conclave doctor` names more such queues");
 }
 
 Outcome<int64_t> parse_session_id(const std::string& text) {

@@ -271,9 +271,11 @@ class AccessCommands {
     if (arguments_.action == "readwrite") permission.set_permtype(authpb::Permission::READWRITE);
     permission.set_key(keys.key);
     permission.set_range_end(keys.end);
-    return change(rpc::etcd::auth::kRoleGrantPermission, request,
-                  fmt::format("granted {} {}{} to role {}", arguments_.action, key_range_text(keys),
-                              keys.end.empty() ? " (this key only)" : "", arguments_.role));
+    const std::string done = fmt::format("granted {} {}{} to role {}", arguments_.action, key_range_text(keys),
+                                         keys.end.empty() ? " (this key only)" : "", arguments_.role);
+    // A grant replaces the role's permission for the same keys, which may have been wider.
+    return arguments_.action == "readwrite" ? change(rpc::etcd::auth::kRoleGrantPermission, request, done)
+                                            : take_away(rpc::etcd::auth::kRoleGrantPermission, request, done);
   }
 
   Outcome<> revoke_permission() {

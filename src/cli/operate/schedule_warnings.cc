@@ -59,7 +59,7 @@ void warn_of_stopped_schedules(Endpoints& cluster) {
     if (schedule.obstacle() != v1::SkippedRuns::NO_PERMISSION) return;
     (schedule.is_suspended() ? suspended : stopped).push_back(schedule.name());
   });
-  // Taking such a schedule over would send its value on to the user who has just lost the permission.
+  // Naming such a schedule's queue again would send its value on to the user who has just lost the permission.
   if (!suspended.empty()) {
     print_progress(
         fmt::format("warning: these schedules are suspended, because the user who chose their queue may not read "
@@ -67,10 +67,11 @@ void warn_of_stopped_schedules(Endpoints& cluster) {
                     some_of(suspended)));
   }
   if (stopped.empty()) return;
-  print_progress(fmt::format(
-      "warning: {} cannot run, because a permission is missing. Run `conclave schedule set --take-over {}`{}",
-      format_count(stopped.size(), "schedule"), quote_final_argument(stopped.front()),
-      stopped.size() > 1 ? "; `conclave doctor` names the others" : ""));
+  print_progress(
+      fmt::format("warning: {} cannot run, because a permission is missing. Check the queue, and run `conclave "
+                  "schedule set --take-over {}`{}",
+                  format_count(stopped.size(), "schedule"), quote_final_argument(stopped.front()),
+                  stopped.size() > 1 ? "; `conclave doctor` names the others" : ""));
 }
 
 }  // namespace conclave::cli

@@ -121,8 +121,17 @@ std::string restore_notes(const server::SavedKeys& saved, const RestorePlan& pla
     text += fmt::format("The pool '{}' is gone, and nobody serves its items until you run `conclave pool create {}`.\n",
                         escape_controls(pool), quote_final_argument(pool));
   }
-  for (const std::string& queue : queues_to_pause(plan))
+  for (const std::string& queue : queues_to_pause(plan)) {
     text += fmt::format("The queue '{}' will be paused.\n", escape_controls(queue));
+    const auto found = saved.withheld_on_dead.find(queue);
+    if (found == saved.withheld_on_dead.end()) continue;
+    const auto& [target, setter] = found->second;
+    text +=
+        escape_controls(fmt::format("Its on_dead in the backup was set by '{}', and is not restored. If the readers of "
+                                    "'{}' should get its dead tasks, run `conclave queue set --on-dead={} {}`.",
+                                    setter, target, shell_quote(target), quote_final_argument(queue))) +
+        '\n';
+  }
   if (count_planned(plan, RestoreAction::kRestoredBefore) > 0) {
     text += fmt::format("To bring tasks back a second time, first run `conclave kv del --prefix {}`.\n",
                         restore_progress_key(saved.backup_id, ""));

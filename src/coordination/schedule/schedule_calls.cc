@@ -179,18 +179,19 @@ class ScheduleChangeCall : public ScheduleCall<Request> {
       setters = {.of_queue = caller, .of_value = caller};
     } else {
       if (changes_value) setters.of_value = caller;
-      if (changes_queue || (may_read && (given.takes_over || (given.queue && is_stopped)))) setters.of_queue = caller;
+      // A takeover alone is no consent: an operator who replaces a deleted creator has not looked at the queue.
+      if (changes_queue || (may_read && given.queue && is_stopped)) setters.of_queue = caller;
     }
-    // A new value does no harm to a schedule that is stopped already, since that stays so until somebody takes it over.
+    // A new value does no harm to a schedule that is stopped already, since that stays so until a reader names its
+    // queue.
     const bool must_run = changes_queue || given.takes_over || (changes_value && !is_stopped);
     if (must_run && is_suspended(backend, this->name(), wanted)) {
       return this->refuse(
           {GrpcCode::kPermissionDenied, reason::kPermissionDenied,
-           changes_value
-               ? fmt::format(
-                     "the queue {} was chosen by '{}', who may not read the schedule: to send your value there, "
-                     "name the queue too",
-                     wanted.queue, to_text(setters.of_queue))
+           changes_value || may_read
+               ? fmt::format("the queue {} was chosen by '{}', who may not read the schedule: to send the value there, "
+                             "name the queue too",
+                             wanted.queue, to_text(setters.of_queue))
                : fmt::format("choosing the queue for another user's value needs the permission to read below {}/: or "
                              "else give both the queue and a value",
                              this->name())});
@@ -370,7 +371,7 @@ class RunScheduleCall final : public ScheduleCall<v1::RunSchedule> {
     if (is_suspended(host().backend(), name(), definition)) {
       return refuse({GrpcCode::kPermissionDenied, reason::kPermissionDenied,
                      "the user who chose the schedule's queue may not read its value. Give it another queue or, if "
-                     "that queue's readers should get the value, run `conclave schedule set --take-over`"});
+                     "that queue's readers should get the value, name it again with `conclave schedule set --queue`"});
     }
     if (!may_fire(host().backend(), name(), definition)) {
       return refuse({GrpcCode::kPermissionDenied, reason::kPermissionDenied,

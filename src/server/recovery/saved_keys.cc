@@ -7,11 +7,13 @@
 #include <optional>
 #include <utility>
 
+#include "access/records.h"
 #include "base/key_layout.h"
 #include "coordination/common/claim_record.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/move/facts.h"
 #include "coordination/names/name_owners.h"
+#include "coordination/queue/on_dead.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
@@ -109,6 +111,11 @@ Result<SavedKeys> read_saved_keys(const std::string& path, std::string_view pref
     v1::QueueSettings settings = coordination::decode_queue_settings(key.value);
     // A queue that comes back must take the puts that it took then.
     if (coordination::is_open(view, name)) settings.set_open(true);
+    if (const std::string setter = coordination::setter_of_on_dead(view, name);
+        !setter.empty() && setter != access::kRoot) {
+      saved.withheld_on_dead.emplace(name, SavedKeys::OnDead{.target = settings.on_dead(), .setter = setter});
+      settings.clear_on_dead();
+    }
     saved.queues.emplace(name, std::move(settings));
   });
   for_each_key_with_prefix(view, kPoolKeyPrefix, [&](const keyspace::KeyValue& key) {

@@ -40,6 +40,13 @@ struct SavedKeys {
   // These two are not limited to the prefix. A queue that is not declared counts if one of its tasks has a record.
   std::map<std::string, v1::QueueSettings> queues;
   std::set<std::string> pools;
+  // By queue, the settings `on_dead` that are left out of `queues`. A restore runs as root, and would lend root's
+  // permissions to a setter who may have lost theirs.
+  struct OnDead {
+    std::string target;
+    std::string setter;
+  };
+  std::map<std::string, OnDead> withheld_on_dead;
 };
 
 // Returns QUEUE for QUEUE.dead, and otherwise an empty string.
