@@ -522,7 +522,11 @@ void UnaryCaller::try_next_endpoint(const std::shared_ptr<Call>& call, const net
   // The order of the endpoints must not decide whether the call is retried, or which error it reports.
   // An attempt that was cut short by the call's own end says nothing new either.
   const bool is_cut_short = error.code == net::grpc_code::kDeadlineExceeded && loop_.now() >= call->end;
-  if ((call->servers_tried == 0 && !is_cut_short) || significance_of(error) >= significance_of(call->failure.status)) {
+  // Nor may it hide why this server's connection failed just before, for example because a certificate has expired.
+  const bool hides_cause =
+      is_cut_short && call->failure.endpoint == call->endpoint && call->failure.status.reason == reason::kNoServer;
+  if ((call->servers_tried == 0 && !is_cut_short) ||
+      (!hides_cause && significance_of(error) >= significance_of(call->failure.status))) {
     call->failure = {.status = error, .message = {}, .endpoint = call->endpoint};
   }
   call->endpoint = successor_of(call->endpoint);
