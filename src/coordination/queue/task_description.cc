@@ -7,6 +7,7 @@
 #include "base/to_text.h"
 #include "coordination/queue/blame.h"
 #include "coordination/queue/child_errors.h"
+#include "coordination/queue/queues.h"
 #include "coordination/timer/timers.h"
 #include "coordination/work/after_record.h"
 #include "coordination/work/pool_records.h"

@@ -54,8 +54,10 @@ TrustDomains trust_domains_of(const X509* authority) {
 }
 
 std::vector<TrustDomains> trust_domains_of(const STACK_OF(X509) * certificates) {
+  const int count = certificates == nullptr ? 0 : sk_X509_num(certificates);
   std::vector<TrustDomains> all;
-  for (int i = 0; i < sk_X509_num(certificates); ++i) all.push_back(trust_domains_of(sk_X509_value(certificates, i)));
+  all.reserve(static_cast<size_t>(count));
+  for (int i = 0; i < count; ++i) all.push_back(trust_domains_of(sk_X509_value(certificates, i)));
   return all;
 }
 

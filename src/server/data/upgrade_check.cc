@@ -1,6 +1,7 @@
 #include "server/data/upgrade_check.h"
 
 #include <optional>
+#include <tuple>
 
 #include "access/rules.h"
 #include "api/gate/connection_rights.h"
@@ -117,8 +118,8 @@ Status record_access_check(const DataDirectory& directory, const PortRules& port
   if (!directory.opened.replica || directory.origin.kind == Origin::Kind::kPrepared)
     return record_access_check(*directory.disk);
   // A full disk must not keep an upgraded server from starting. Its next start repeats the check.
-  if (port.needs_login) (void)create_mark(*directory.disk, kAccessCheckedFile);
-  (void)create_mark(*directory.disk, kWorkloadsCheckedFile);
+  if (port.needs_login) std::ignore = create_mark(*directory.disk, kAccessCheckedFile);
+  std::ignore = create_mark(*directory.disk, kWorkloadsCheckedFile);
   return {};
 }
 
