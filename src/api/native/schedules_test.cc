@@ -291,8 +291,8 @@ TEST_F(SchedulesTest, TasksArePutWithTheCreatorsCurrentPermission) {
   EXPECT_EQ(skipped(), "1 NO_PERMISSION");
   EXPECT_EQ(reason("root", path("Run"), "name: 'a/s'"), "PERMISSION_DENIED");
   update("settings { value: 'new' }", "root");
-  EXPECT_TRUE(advice().contains("conclave schedule set --take-over a/s"));
-  update("take_over: true", "root");
+  EXPECT_TRUE(advice().contains("conclave schedule set --take-over --queue=a/q a/s"));
+  update("take_over: true settings { queue: 'a/q' }", "root");
   set_clocks(2h);
   EXPECT_EQ(take(), at(2));
 }
