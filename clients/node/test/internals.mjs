@@ -1,15 +1,12 @@
 // The parts of the library that its own tests reach. The build bundles them into build/internals.js.
 export { SharedMemory } from "../src/bridge/shared-memory";
-export { BusyMap } from "../src/busy";
 export { shorten } from "../src/checks";
 export { assignmentKey, Assignments } from "../src/core/assignments";
-export { ENQUEUES } from "../src/core/merging";
 export { SessionCore } from "../src/core/session-core";
 export { SessionRequestTable, SessionResponseTable } from "../src/generated/messages";
 export { validate } from "../src/queues/codecs";
 export { settingsOf } from "../src/settings/settings";
 export { tasksAhead } from "../src/thread/prefetcher";
-export { Timeouts } from "../src/timeouts";
 export { failureOf, failureOfStream, NoAnswer, Refusal } from "../src/transport/failures";
 export { Failover, Outage } from "../src/transport/failover";
 export { identityOf } from "../src/transport/identity";

@@ -14,7 +14,7 @@ import { type Offer, Offers, type Preparation, type Preparer } from "./offers";
 import { Run } from "./runner";
 import { TrackRecord } from "./track-record";
 import { describeFailure } from "./verdicts";
-import { type Assignment, nameOfThisProcess, type Outcome, type Report, Worker } from "./worker";
+import { type Assignment, giveBack, nameOfThisProcess, type Outcome, type Report, Worker } from "./worker";
 
 /** @internal */
 export const DEFAULT_CAPACITY = 100;
@@ -243,11 +243,11 @@ class PoolWorker extends Worker {
       this.runtime.log("warn", `a handler returned while it still owned ${key}, so the item is given back`);
       if (!assignment.isCalledOff) this.pool.trackRecord.onFailed(assignment.key, "the handler returned while it still owned the item");
     }
-    if (outcome.type !== "failed") return { kind: "give_back", fields: keep };
+    if (outcome.type !== "failed") return giveBack(assignment, keep);
     const { text, stackTrace } = describeFailure(outcome.error);
     this.runtime.log("error", `the work on the item ${key} has failed: ${stackTrace || text}`);
     this.pool.trackRecord.onFailed(assignment.key, text);
-    return { kind: "give_back", fields: { ...keep, error: text } };
+    return giveBack(assignment, { ...keep, error: text });
   }
 
   protected onListed(assignment: Assignment, item: OwnedItem): void {

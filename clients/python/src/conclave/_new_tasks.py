@@ -102,9 +102,8 @@ def wire_task(queue: str, task: NewTask, stem: str, children: Sequence[Message] 
     """Returns the message NewTask without its headers. `children` is as for Batch."""
     if task.name is not None and task.prefix:
         raise Rejected("INVALID_OPTIONS", "prefix is for a random name, so a task has either a name or a prefix")
-    message: Message = {"task": checked_name(f"{task.prefix}{stem}" if task.name is None else task.name), "payload": encode(task.value)}
-    if delay_ms := checked_milliseconds("delay", delay_of(task.delay, task.at), TASK_DELAY_MAX):
-        message["delay_ms"] = delay_ms
+    message: Message = {"task": checked_name(f"{task.prefix}{stem}" if task.name is None else task.name), "payload": encode(task.value),
+                        "delay_ms": checked_milliseconds("delay", delay_of(task.delay, task.at), TASK_DELAY_MAX)}
     if task.after or children:
         awaited = [*(children or ()), *({"name": name} for name in task.after)]
         _check_awaited(f"{queue}/{message['task']}", [each["name"] for each in awaited])

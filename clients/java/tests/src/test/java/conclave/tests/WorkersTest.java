@@ -199,22 +199,6 @@ class WorkersTest {
   }
 
   @Test
-  void aFinishedTaskIsReportedWhileItsThreadIsBlockedInTheNext(ConclaveClient client) throws Exception {
-    client.batch("in-turn").add(NewTask.of("").named("a")).add(NewTask.of("").named("b")).add(NewTask.of("").named("c")).commit();
-    CountDownLatch mayEnd = new CountDownLatch(1);
-    Worker worker = client.work("in-turn", QueueOptions.defaults().atOnce(3), task -> {
-      if (!task.name().equals("a")) {
-        mayEnd.await();
-      }
-    });
-    eventually(() -> client.queues().tasks("in-turn", 3).size() == 2);
-    worker.drain();
-    mayEnd.countDown();
-    worker.await();
-    assertEquals(List.of(), client.queues().tasks("in-turn", 3));
-  }
-
-  @Test
   void aTaskThatHangsFailsAndFreesItsPlace(ConclaveClient client) throws Exception {
     client.queues().create("slow", QueueSettings.none().attempts(1));
     client.batch("slow").add(NewTask.of("").named("a")).add(NewTask.of("").named("b")).commit();

@@ -4,18 +4,11 @@ import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
-import java.util.function.Function;
 import java.util.function.Supplier;
 
 /** The one lock around a client's state. Neither I/O nor the application's code runs under it. It is re-entrant. */
 public final class Monitor {
-  // These are made beforehand, because they are needed while the heap is full.
   private final Consumer<Runnable> runLocked = this::runLocked;
-  private final Function<Runnable, Void> runAction = Monitor::runAction;
-
-  // The lock guards these.
-  private int depth;
-  private Deferred firstDeferred;
 
   public void run(Runnable action) {
     Pinning.run(runLocked, action);
@@ -25,38 +18,12 @@ public final class Monitor {
     return Pinning.call(Monitor::getLocked, this, action);
   }
 
-  private void runLocked(Runnable action) {
-    locked(runAction, action);
-  }
-
-  private static Void runAction(Runnable action) {
+  private synchronized void runLocked(Runnable action) {
     action.run();
-    return null;
   }
 
-  private <T> T getLocked(Supplier<T> action) {
-    return locked(Supplier::get, action);
-  }
-
-  private <A, T> T locked(Function<A, T> step, A argument) {
-    Deferred due = null;
-    try {
-      synchronized (this) {
-        depth++;
-        try {
-          return step.apply(argument);
-        } finally {
-          if (--depth == 0) {
-            due = firstDeferred;
-            firstDeferred = null;
-          }
-        }
-      }
-    } finally {
-      if (due != null) {
-        due.runWithRest();
-      }
-    }
+  private synchronized <T> T getLocked(Supplier<T> action) {
+    return action.get();
   }
 
   public boolean isHeldByThisThread() {
@@ -65,43 +32,6 @@ public final class Monitor {
 
   public Signal newSignal() {
     return new Signal();
-  }
-
-  public Deferred newDeferred(Timer.Alarm action) {
-    return new Deferred(action);
-  }
-
-  /** An action that wakes another thread. It runs once the lock is left, because that thread would otherwise only wait for the lock. */
-  public final class Deferred {
-    private final Timer.Alarm action;
-    private volatile boolean isListed;
-    private Deferred next;
-
-    private Deferred(Timer.Alarm action) {
-      this.action = action;
-    }
-
-    /** The action runs at least once after this call. The caller holds the lock. It allocates nothing. */
-    public void request() {
-      if (!isListed) {
-        isListed = true;
-        next = firstDeferred;
-        firstDeferred = this;
-      }
-    }
-
-    private void runWithRest() {
-      Deferred rest = next;
-      next = null;
-      isListed = false;
-      try {
-        action.runNow();
-      } finally {
-        if (rest != null) {
-          rest.runWithRest();
-        }
-      }
-    }
   }
 
   /** Lets threads wait for a condition on the state. They must not hold the lock, and so a virtual thread leaves its carrier. */

@@ -1,10 +1,7 @@
 package conclave.client.core;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import conclave.client.wire.Limits;
 import conclave.client.wire.Message;
 import java.util.ArrayDeque;
 import java.util.List;
@@ -46,24 +43,6 @@ class OperationsTest {
     assertEquals(List.of("done", "done_many"), sent.stream().map(Request::kind).toList());
     Message part = Message.of("task", "t", "result", new byte[3]);
     assertEquals(Message.of("queue", "q", "tasks", List.of(part, part)).toString(), sent.get(1).body().toString());
-  }
-
-  @Test
-  void aCompletionWaitsForAnAnswerOnlyIfThereIsNothingToSend() {
-    Operations operations = mergingCompletions(new ArrayDeque<>());
-    Message done = Message.of("queue", "q", "task", "t", "result", new byte[6000]);
-    for (int underWay = 0; underWay < Limits.MERGED_DONES_UNDER_WAY; underWay++) {
-      assertFalse(operations.waitsForAnswer(operations.submit("done", done), 0));
-      assertEquals(1, operations.takeRequests(0, false).size());
-    }
-    for (int gathered = 0; gathered < 2; gathered++) {
-      assertTrue(operations.waitsForAnswer(operations.submit("done", done), 0));
-      assertEquals(List.of(), operations.takeRequests(0, false));
-    }
-    // This one does not fit beside those two, which therefore go now.
-    assertFalse(operations.waitsForAnswer(operations.submit("done", done), 0));
-    assertEquals(1, operations.takeRequests(0, false).size());
-    assertFalse(operations.waitsForAnswer(operations.submit("failed", done), 0));
   }
 
   @Test
